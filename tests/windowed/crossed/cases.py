@@ -7,7 +7,7 @@ from itertools import chain, combinations, product
 LINES_PER_WINDOW = 2
 
 FEATURES = {
-    "keep": (0, 2),
+    "keep": (0, 3),
     # A "whole" state is written anew for each checkpoint. A "layered" one only adds its changes.
     "state": (None, "whole", "layered"),
     "sinks": (("sql",), ("folder",), ("folder", "sql")),
@@ -63,8 +63,12 @@ def jobs_with_each_pair():
     jobs = all_jobs()
     random.Random(0).shuffle(jobs)
     candidates = {job: job.pairs() for job in jobs}
-    missing = set().union(*candidates.values())
-    chosen = []
+    # Some faults need more than two features, so these jobs have nearly all.
+    chosen = [
+        Job(3, "layered", ("folder", "sql"), "delete", "dimension", long_files=True),
+        Job(3, None, ("folder", "sql"), "move", "files", long_files=True),
+    ]
+    missing = set().union(*candidates.values()).difference(*map(Job.pairs, chosen))
     while missing:
         best = max(candidates, key=lambda job: len(candidates[job] & missing))
         chosen.append(best)
@@ -106,6 +110,13 @@ class Finish:
 
 
 @dataclass(frozen=True)
+class LongFile:
+    """A file arrives that is so long that its first windows are purged before its last ones."""
+
+    windows: int = 5
+
+
+@dataclass(frozen=True)
 class DamageCheckpoint:
     """A file of the newest checkpoint is damaged, so the state falls back to the one before it."""
 
@@ -115,6 +126,11 @@ class RestoreBackup:
     """A sink is restored from a backup that is exactly `keep` windows old."""
 
     sink: str
+
+
+@dataclass(frozen=True)
+class RemoveKeep:
+    """The job runs without `keep` from now on, so only the ledgers protect a restored sink."""
 
 
 @dataclass(frozen=True)
@@ -162,6 +178,8 @@ def generate_case(job, seed, random_crashes=0):
     rng = random.Random(f"{job} {seed}")
     early = [*crashes_in_a_window(job), Finish()]
     early += [CrashAnywhere(rng.randint(1, 150), rng.random() < 0.5) for _ in range(random_crashes)]
+    if job.long_files and job.on_committed != "keep":
+        early.append(LongFile())
     rng.shuffle(early)
     groups = [[event] for event in early]
     # These events find a pipeline that has already removed files and purged plans.
@@ -169,7 +187,8 @@ def generate_case(job, seed, random_crashes=0):
     if job.state:
         later.append([DamageCheckpoint()])
     if job.keep:
-        later.append([RestoreBackup(rng.choice(job.all_sinks))])
+        restore = RestoreBackup(rng.choice(job.all_sinks))
+        later.append([restore] if job.state and rng.random() < 0.7 else [restore, RemoveKeep()])
     for group in later:
         groups.insert(rng.randint(len(groups) // 2, len(groups)), group)
     first = CrashInWindow(rng.choice(["log/headers.create", f"{rng.choice(job.all_sinks)}.adopt"]))

@@ -25,6 +25,7 @@ class Model:
 
     def __init__(self, job):
         self.job = job
+        self.keep = job.keep
         self.files = {}
         self.edition = 0
         self.newest = 0
@@ -38,7 +39,7 @@ class Model:
         self._prices = {}  # By window.
         self._edition_when_logged = {}
 
-    # What the driver has done
+    # What has happened
 
     def note_logged(self):
         self.newest += 1
@@ -79,9 +80,13 @@ class Model:
         self.visible[sink] = window_id
         self._overtaken = {at for at in self.checkpoints if at > window_id}
 
+    def set_keep(self, keep):
+        self.keep = keep
+        self._update_unneeded()
+
     def _update_unneeded(self):
         """A replay may follow a crash, a backup of `keep` windows ago, or a damaged checkpoint."""
-        replay_after = min(*self.held.values(), self.newest - self.job.keep)
+        replay_after = min(*self.held.values(), self.newest - self.keep)
         if self.job.state:
             fallbacks = self.checkpoints - {max(self.checkpoints)}
             replay_after = max((at for at in fallbacks if at <= replay_after), default=0)
@@ -118,13 +123,19 @@ class Model:
         return {at for at in self.checkpoints if at >= self.unneeded}
 
     def released(self):
-        """Return the newest window whose files and plans must be gone after a normal end.
+        """Return the newest window whose files and plans must be gone by now.
 
         The run that follows a restore may ignore the checkpoints that were ahead of the sink.
         """
         if not self.job.state:
             return self.unneeded
         return max(at for at in self.checkpoints - self._overtaken if at <= self.unneeded)
+
+    def first_windows(self, files):
+        """Return the first window of each of these files that `on_committed` has yet to remove."""
+        if self.job.on_committed == "keep":
+            return []
+        return [at for file in files if (at := self.windows_of(file)[0]) is not None]
 
     def files_finished_by(self, window_id):
         """Return the files that `on_committed` removes once no replay needs this window."""

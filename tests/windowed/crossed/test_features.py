@@ -18,6 +18,8 @@ from tests.windowed.crossed.cases import (
     CrashInWindow,
     DamageCheckpoint,
     Finish,
+    LongFile,
+    RemoveKeep,
     RestoreBackup,
     all_jobs,
     generate_case,
@@ -53,10 +55,11 @@ def test_all_combinations_of_features_survive_crashes_at_any_call(quick_folder, 
 class Driver:
     """One run. It tells the model of each call that has succeeded, and dies at the chosen one.
 
-    `after_deleting` is called whenever the run may have deleted a file, a plan or a checkpoint.
+    `after_deleting` is called whenever the run may have deleted a file, a plan or a checkpoint, and
+    `after_window` before it plans again.
     """
 
-    def __init__(self, model, crash=None, after_deleting=None):
+    def __init__(self, model, crash=None, after_deleting=None, after_window=None):
         self.model = model
         self.fuse = Fuse()
         if crash is not None:
@@ -64,6 +67,7 @@ class Driver:
             self.fuse = Fuse(number, after=crash.is_after)
         self._crash = crash
         self._after_deleting = after_deleting
+        self._after_window = after_window
         self._has_planned = False
 
     def watch(self, name, connector, methods):
@@ -93,7 +97,10 @@ class Driver:
                 self._after_deleting()
             return result
 
-        self._has_planned |= name == "orders.plan"
+        if name == "orders.plan":
+            if self._has_planned:
+                self._after_window()
+            self._has_planned = True
         return self.fuse.call(name, observed) if self._counts(name) else observed()
 
     def _counts(self, name):
@@ -146,6 +153,12 @@ class Story:
             case Finish():
                 self._deliver()
                 self._run()
+            case LongFile(windows):
+                self._add_orders(windows * LINES_PER_WINDOW)
+                self._run()
+            case RemoveKeep():
+                self._model.set_keep(0)
+                self._history.append("keep= is removed.")
             case DamageCheckpoint():
                 self._damage_checkpoint()
             case RestoreBackup(sink):
@@ -207,7 +220,7 @@ class Story:
     def _run(self, crash=None):
         """Run a new driver until it dies or has nothing left to do. Return whether it died."""
         model = self._model
-        driver = Driver(model, crash, self._check_replays_are_possible)
+        driver = Driver(model, crash, self._check_replays_are_possible, self._check_window_is_done)
         pipeline = self._world.build_pipeline(driver)
         self._history.append(f"A run starts{f' with {crash}' if crash else ''}.")
         with suppress(Crash):
@@ -236,10 +249,23 @@ class Story:
         removed = model.files.keys() - world.waiting_files()
         too_early = removed - model.files_finished_by(model.unneeded)
         assert not {file: model.windows_of(file) for file in too_early}, needed
-        assert world.logged_windows() >= set(range(model.unneeded + 1, model.newest + 1)), needed
+        # After a restart, only its plans tell that a file was read from its start to its end.
+        first = min([model.unneeded + 1, *model.first_windows(world.waiting_files())])
+        assert world.logged_windows() >= set(range(first, model.newest + 1)), "a plan is gone"
         assert world.checkpoints() | {0} >= model.needed_checkpoints(), needed
         if self._job.on_committed == "move":
             assert world.moved_files() == {file: lines_of(model.files[file]) for file in removed}
+
+    def _check_window_is_done(self):
+        """A job that never ends must also save its state and remove files."""
+        model = self._model
+        if self._job.state and model.newest % self._case.checkpoint_every == 0:
+            assert model.newest in model.checkpoints
+        self._check_finished_files_are_gone()
+
+    def _check_finished_files_are_gone(self):
+        finished = self._model.files_finished_by(self._model.released())
+        assert not finished & self._world.waiting_files(), "a finished file is left"
 
     def _check_all_is_written(self):
         model, world = self._model, self._world
@@ -253,12 +279,9 @@ class Story:
     def _check_all_is_tidy(self):
         model, world = self._model, self._world
         released = model.released()
-        waiting = world.waiting_files()
-        assert not waiting & model.files_finished_by(released), "a finished file is left"
+        self._check_finished_files_are_gone()
         assert all(at >= released for at in world.checkpoints()), "an unneeded checkpoint is left"
-        # The log keeps the plans of a file until the file is removed.
-        to_remove = () if self._job.on_committed == "keep" else waiting
-        before_files = [model.windows_of(file)[0] - 1 for file in to_remove]
+        before_files = [at - 1 for at in model.first_windows(world.waiting_files())]
         mark = min(released, model.newest - FOLD_EVERY + 1, *before_files)
         assert min(world.logged_windows()) >= mark, "an unneeded plan is left"
 

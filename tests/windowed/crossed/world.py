@@ -72,7 +72,7 @@ class World:
             log=WindowLog(Seam(LocalStorage(self._root / "log"), "log", STORAGE_VERBS, driver)),
             state=state if job.state else None,
             checkpoint_every=self._case.checkpoint_every if job.state else None,
-            keep=job.keep,
+            keep=driver.model.keep,
         )
 
     def _build_order_input(self):
