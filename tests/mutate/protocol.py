@@ -2,7 +2,7 @@
 
 _SEARCH = "tests/windowed/search/"
 _LOG = ("tests/windowlog/test_", "tests/windowlog/storage/test_local", _SEARCH)
-_LOOP = ("tests/windowed/engine/", "tests/windowed/recovery/", _SEARCH)
+_LOOP = ("tests/windowed/engine/", "tests/windowed/recovery/", "tests/windowed/crossed/", _SEARCH)
 _VALUES = ("tests/windowed_base/contracts/", "tests/windowed_base/model/", *_LOOP)
 _SQL = ("tests/jdbc_sink/test_", "tests/jdbc_sink/ledgers/")
 _FILES = ("tests/file_sink/test_", "tests/file_sink/publishing/", "tests/file_sink/runs/")

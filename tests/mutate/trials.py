@@ -38,7 +38,7 @@ class Trials:
 
     def __init__(self, forks, records, nearest):
         self._forks = forks
-        self._records = dict(sorted(records.items(), key=lambda pair: (pair[1].seconds, pair[0])))
+        self._records = dict(sorted(records.items()))
         self._nearest = nearest
 
     def try_alone(self, mutant, likely=None):
@@ -58,24 +58,24 @@ class Trials:
         return self._first_failure([mutant], chosen)
 
     def try_together(self, group):
-        """Run every test that executes one of these mutants, and return each mutant's catcher.
+        """Run all tests of these mutants, and return each mutant's catcher.
 
         A survivor has None. A mutant that fails a test only together with others, such as the
         second of two safeguards, is left out of the result, and must be tried in another group.
         """
         planted = list(group)
         catchers = {}
-        # The tests of one file share fixtures and caches.
-        tests = sorted(self._records, key=lambda test: test.partition("::")[0])
-        tests.sort(key=lambda test: not test.startswith(self._nearest[group[0].path]))
-        while tests := self._executing(planted, tests):
+        tests_of = {mutant.name: self._tests_of(mutant) for mutant in group}
+        done = set()
+        # The tests run in the order of their names, because those of a file share fixtures.
+        while tests := sorted({test for one in planted for test in tests_of[one.name]} - done):
             failed = self._first_failure(planted, tests)
             if failed is None:
                 break
-            tests = tests[tests.index(failed) :]
+            done.update(tests[: tests.index(failed)])
             culprit = self._last_needed(planted, failed)
             if culprit is None:
-                tests.remove(failed)
+                done.add(failed)
                 continue
             planted.remove(culprit)
             if self._first_failure([culprit], [failed]):
@@ -95,22 +95,32 @@ class Trials:
                 passing = middle
         return planted[passing]
 
-    def _executing(self, mutants, tests):
-        return [test for test in tests if any(map(self._records[test].executes, mutants))]
+    def _tests_of(self, mutant):
+        """Return the nearest tests that execute the mutant's statement, and some of the others.
+
+        Thousands of others run a pipeline. One stands for all that take its path through the file.
+        """
+        nearest = []
+        others = {}
+        for test, record in self._records.items():
+            if not record.executes(mutant):
+                continue
+            if test.startswith(self._nearest[mutant.path]):
+                nearest.append(test)
+            else:
+                others.setdefault(record.statements[mutant.path], test)
+        return [*nearest, *others.values()]
 
     def _most_different_first(self, mutant):
-        """Order the tests that execute the mutant's statement.
+        """Order the tests of a mutant.
 
         The quickest test of each path through the mutant's function comes first, then that of each
-        path through its file, then the second quickest of each, and so on. In each of these
-        classes, the nearest tests come first.
+        path through its file, then the second quickest of each, and so on.
         """
-        nearest = self._nearest[mutant.path]
-        tests = self._executing([mutant], self._records)
         paths_in_function = set()
         paths_in_file = Counter()
         ranks = {}
-        for test in sorted(tests, key=lambda test: not test.startswith(nearest)):
+        for test in sorted(self._tests_of(mutant), key=lambda test: self._records[test].seconds):
             in_file = self._records[test].statements[mutant.path]
             in_function = in_file.intersection(mutant.function_lines)
             paths_in_file[in_file] += 1
