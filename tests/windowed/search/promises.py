@@ -98,16 +98,14 @@ def misplaced(world: World, setting: Setting) -> str | None:
 def undoes_unmarked_publishing(restored: World, present: World, setting: Setting) -> bool:
     """Tell whether this is the one restore under a running driver that FileSink does not survive.
 
-    The driver has published window n and has yet to move the mark. The backup has manifest n, with
-    the rows still staged. The mark then says that those rows are published, and the sink takes
-    their absence for a reader's deletion. The manual says to stop a job before a restore."""
+    The driver has published window n and has yet to move the mark. The backup lacks the published
+    file. Manifest n is in the backup, or another driver creates it again. The mark then says that
+    its rows are published, and the sink takes their absence for a reader's deletion. The manual
+    says to stop a job before a restore."""
     for name in setting.sinks:
         mark = max(records.attempts_by_record(present.folder(f"{name}/marks")), default=0)
-        file = f"{mark + 1:012d}"
-        is_undone = file in present.folder(f"{name}/files").keys() - restored.folder(
-            f"{name}/files"
-        )
-        if is_undone and records.record_name(mark + 1) in restored.folder(f"{name}/manifests"):
+        undone = present.folder(f"{name}/files").keys() - restored.folder(f"{name}/files")
+        if f"{mark + 1:012d}" in undone:
             return True
     return False
 
