@@ -50,25 +50,22 @@ class Job:
     def all_sinks(self):
         return (*self.sinks, "prices") if self.price_sink else self.sinks
 
-    def pairs(self):
-        return set(combinations(vars(self).items(), 2))
+    def combinations(self, size):
+        return set(combinations(vars(self).items(), size))
 
 
-def all_jobs():
-    return [Job(*values) for values in product(*FEATURES.values())]
-
-
-def jobs_with_each_pair():
-    """Return few jobs, in which each value of a feature meets each value of every other."""
-    jobs = all_jobs()
+def covering_jobs(size):
+    """Return few jobs, which have every combination of values for any `size` features."""
+    jobs = [Job(*values) for values in product(*FEATURES.values())]
     random.Random(0).shuffle(jobs)
-    candidates = {job: job.pairs() for job in jobs}
-    # Some faults need more than two features, so these jobs have nearly all.
+    candidates = {job: job.combinations(size) for job in jobs}
+    # Some faults need more than two features, or show only if no other feature holds data back.
     chosen = [
         Job(3, "layered", ("folder", "sql"), "delete", "dimension", long_files=True),
         Job(3, None, ("folder", "sql"), "move", "files", long_files=True),
+        Job(3, None, ("sql",), "keep", "table", long_files=False),
     ]
-    missing = set().union(*candidates.values()).difference(*map(Job.pairs, chosen))
+    missing = set().union(*candidates.values()).difference(*map(candidates.get, chosen))
     while missing:
         best = max(candidates, key=lambda job: len(candidates[job] & missing))
         chosen.append(best)
@@ -111,7 +108,7 @@ class Finish:
 
 @dataclass(frozen=True)
 class LongFile:
-    """A file arrives that is so long that its first windows are purged before its last ones."""
+    """A file arrives that is so long that a replay may need only its later windows."""
 
     windows: int = 5
 
@@ -176,10 +173,9 @@ def crashes_in_a_row(job, rng):
 def generate_case(job, seed, random_crashes=0):
     """Return each crash in a window once, in a random order, mixed with the other events."""
     rng = random.Random(f"{job} {seed}")
-    early = [*crashes_in_a_window(job), Finish()]
+    has_long_file = job.long_files and job.on_committed != "keep"
+    early = [*crashes_in_a_window(job), LongFile() if has_long_file else Finish()]
     early += [CrashAnywhere(rng.randint(1, 150), rng.random() < 0.5) for _ in range(random_crashes)]
-    if job.long_files and job.on_committed != "keep":
-        early.append(LongFile())
     rng.shuffle(early)
     groups = [[event] for event in early]
     # These events find a pipeline that has already removed files and purged plans.

@@ -80,6 +80,12 @@ class Model:
         self.visible[sink] = window_id
         self._overtaken = {at for at in self.checkpoints if at > window_id}
 
+    def note_damaged(self, checkpoints):
+        self.checkpoints -= checkpoints
+        # After a restore, the newest two may share a file. An older one must then still be there.
+        self.unneeded = min(self.unneeded, max(self.checkpoints))
+        self._update_unneeded()
+
     def set_keep(self, keep):
         self.keep = keep
         self._update_unneeded()
@@ -88,8 +94,10 @@ class Model:
         """A replay may follow a crash, a backup of `keep` windows ago, or a damaged checkpoint."""
         replay_after = min(*self.held.values(), self.newest - self.keep)
         if self.job.state:
-            fallbacks = self.checkpoints - {max(self.checkpoints)}
-            replay_after = max((at for at in fallbacks if at <= replay_after), default=0)
+            # A replay begins at a checkpoint, and the newest one may turn out to be damaged.
+            oldest, *later = sorted(self.needed_checkpoints())
+            fallback = max([oldest, *(at for at in later[:-1] if at <= replay_after)])
+            replay_after = min(replay_after, fallback)
         self.unneeded = max(self.unneeded, replay_after)
 
     # What must be true

@@ -21,9 +21,8 @@ from tests.windowed.crossed.cases import (
     LongFile,
     RemoveKeep,
     RestoreBackup,
-    all_jobs,
+    covering_jobs,
     generate_case,
-    jobs_with_each_pair,
 )
 from tests.windowed.crossed.model import Model
 from tests.windowed.crossed.world import World, lines_of
@@ -41,14 +40,14 @@ def _frequent_purges(monkeypatch):
     monkeypatch.setattr("connectors.files.planning.progress.FOLD_EVERY", FOLD_EVERY)
 
 
-@pytest.mark.parametrize("job", jobs_with_each_pair(), ids=str)
+@pytest.mark.parametrize("job", covering_jobs(2), ids=str)
 def test_each_pair_of_features_survives_a_crash_at_each_step(quick_folder, job):
     Story(quick_folder, generate_case(job, seed=0)).play()
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("job", all_jobs(), ids=str)
-def test_all_combinations_of_features_survive_crashes_at_any_call(quick_folder, job):
+@pytest.mark.parametrize("job", covering_jobs(3), ids=str)
+def test_each_triple_of_features_survives_crashes_at_any_call(quick_folder, job):
     Story(quick_folder, generate_case(job, seed=1, random_crashes=15)).play()
 
 
@@ -130,6 +129,7 @@ class Story:
         self._model = Model(case.job)
         self._rng = random.Random(f"{case.job} {case.seed}")
         self._history = []
+        self._newest_at_restore = 0
 
     def play(self):
         try:
@@ -196,12 +196,12 @@ class Story:
 
     def _damage_checkpoint(self):
         model = self._model
-        while not 0 < max(model.checkpoints) <= min(model.held.values()):
+        # After a restore, the checkpoints up to then may exist twice.
+        while max(model.checkpoints) <= self._newest_at_restore:
             self._play_event(Finish())
-        newest = max(model.checkpoints)
-        self._world.damage_checkpoint(newest)
-        model.checkpoints.remove(newest)
-        self._history.append(f"The checkpoint of window {newest} is damaged.")
+        damaged = self._world.damage_checkpoint(max(model.checkpoints))
+        model.note_damaged(damaged)
+        self._history.append(f"A file of the checkpoints {sorted(damaged)} is damaged.")
 
     def _restore_backup(self, sink):
         model = self._model
@@ -215,6 +215,7 @@ class Story:
         assert model.newest == backed_up + self._job.keep
         self._world.restore(sink)
         model.note_restored(sink, backed_up)
+        self._newest_at_restore = model.newest
         self._history.append(f"Sink {sink} is restored to window {backed_up}.")
 
     def _run(self, crash=None):

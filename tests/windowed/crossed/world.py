@@ -144,16 +144,18 @@ class World:
             database.execute("INSERT INTO prices VALUES ('main', ?)", [price])
 
     def damage_checkpoint(self, window_id):
-        """Change a byte in the checkpoint's largest file, which older checkpoints may share."""
-        record = max(self._root.glob(f"state/*/checkpoints/{window_id:012d}*"))
-        folders = re.findall(r'"folder": "(.+?)"', record.read_text())
-        files = [
-            file for folder in folders for file in self._root.glob(f"state/{folder}/*.parquet")
-        ]
+        """Change a byte in the checkpoint's largest file. Return the checkpoints that have it."""
+        folders = {
+            int(record.name[:12]): re.findall(r'"folder": "(.+?)"', record.read_text())
+            for record in sorted(self._root.glob("state/*/checkpoints/*.json"))
+        }
+        state = self._root / "state"
+        files = [file for name in folders[window_id] for file in state.glob(f"{name}/*.parquet")]
         largest = max(files, key=lambda file: file.stat().st_size)
         data = bytearray(largest.read_bytes())
         data[len(data) // 2] ^= 1
         largest.write_bytes(data)
+        return {at for at in folders if str(largest.parent.relative_to(state)) in folders[at]}
 
     def back_up(self, sink):
         shutil.copytree(self._root / sink, self._root / "backup")
