@@ -107,6 +107,11 @@ class Finish:
 
 
 @dataclass(frozen=True)
+class IdleRun:
+    """No input arrives, and a run ends normally."""
+
+
+@dataclass(frozen=True)
 class LongFile:
     """A file arrives that is so long that a replay may need only its later windows."""
 
@@ -180,12 +185,17 @@ def generate_case(job, seed, random_crashes=0):
     groups = [[event] for event in early]
     # These events find a pipeline that has already removed files and purged plans.
     later = [crashes_in_a_row(job, rng)]
-    if job.state:
-        later.append([DamageCheckpoint()])
-    if job.keep:
-        restore = RestoreBackup(rng.choice(job.all_sinks))
-        later.append([restore] if job.state and rng.random() < 0.7 else [restore, RemoveKeep()])
+    checkpoint_every = rng.choice([1, 2, 3])
+    restore = RestoreBackup(rng.choice(job.all_sinks))
+    if job.keep and job.state == "layered" and checkpoint_every > 1:
+        # The first checkpoint after a restore may share a file with the last one before it.
+        groups.append([restore, RemoveKeep(), Finish(), IdleRun(), DamageCheckpoint()])
+    else:
+        if job.state:
+            later.append([DamageCheckpoint()])
+        if job.keep:
+            later.append([restore] if job.state else [restore, RemoveKeep()])
     for group in later:
         groups.insert(rng.randint(len(groups) // 2, len(groups)), group)
     first = CrashInWindow(rng.choice(["log/headers.create", f"{rng.choice(job.all_sinks)}.adopt"]))
-    return Case(job, seed, rng.choice([2, 3]), (first, *chain(*groups), Finish()))
+    return Case(job, seed, checkpoint_every, (first, *chain(*groups), Finish()))

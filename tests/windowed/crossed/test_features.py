@@ -18,6 +18,7 @@ from tests.windowed.crossed.cases import (
     CrashInWindow,
     DamageCheckpoint,
     Finish,
+    IdleRun,
     LongFile,
     RemoveKeep,
     RestoreBackup,
@@ -152,6 +153,8 @@ class Story:
                 self._run(event)
             case Finish():
                 self._deliver()
+                self._run()
+            case IdleRun():
                 self._run()
             case LongFile(windows):
                 self._add_orders(windows * LINES_PER_WINDOW)
