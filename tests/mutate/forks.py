@@ -59,6 +59,8 @@ class Forks:
 
     def first_failure(self, mutants, tests):
         """Return the first test that fails or hangs, if any. `tests` has each one's usual time."""
+        for mutant in mutants:
+            _ = mutant.change  # Each fork would compute it again.
         outcomes = self._fork(tests, mutants) if tests else []
         return next((outcome.test for outcome in outcomes if not outcome.has_passed), None)
 
@@ -102,8 +104,8 @@ class Forks:
         statements = set()
         if mutants is None:
             self._functions.watch(statements.add)
-        for mutant in mutants or ():
-            self._functions.plant(mutant)
+        else:
+            self._functions.plant(mutants)
         items = self._session.items = [self._items[test] for test in tests]
         with file.open("w", buffering=1) as outcomes:
             for item, following in zip(items, [*items[1:], None], strict=True):

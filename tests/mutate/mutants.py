@@ -1,11 +1,11 @@
 """Lists the faults that Cosmic Ray's operators, and two of our own, can plant in a file."""
 
-import difflib
 import hashlib
 import re
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import cached_property
+from os.path import commonprefix
 
 from cosmic_ray.ast import ast_nodes, get_ast
 from cosmic_ray.mutating import mutate_code
@@ -103,18 +103,29 @@ class Mutant:
     occurrence: int
 
     @cached_property
-    def mutated(self):
-        """The text of the whole file with this fault."""
-        return mutate_code(self.source, self.operator, self.occurrence)
+    def change(self):
+        """The slice of the file's lines that the fault replaces, and the lines in their place."""
+        old = self.source.splitlines()
+        new = mutate_code(self.source, self.operator, self.occurrence).splitlines()
+        same_before = len(commonprefix([old, new]))
+        same_after = len(commonprefix([old[same_before:][::-1], new[same_before:][::-1]]))
+        return slice(same_before, len(old) - same_after), new[same_before : len(new) - same_after]
 
     @cached_property
     def heading(self):
         """One line with the name, the function and the change."""
-        changes = difflib.unified_diff(self.source.splitlines(), self.mutated.splitlines(), n=0)
-        changed_lines = list(changes)[2:]  # The first two lines of a diff name the files.
-        before = _one_line(line[1:] for line in changed_lines if line[0] == "-")
-        after = _one_line(line[1:] for line in changed_lines if line[0] == "+")
-        return f"{self.name} {self.function}: `{before}` -> `{after}`"
+        place, new_lines = self.change
+        before = _one_line(self.source.splitlines()[place])
+        return f"{self.name} {self.function}: `{before}` -> `{_one_line(new_lines)}`"
+
+
+def mutated_source(mutants):
+    """Return the text of a file with these faults, which must be in different statements."""
+    lines = mutants[0].source.splitlines()
+    for mutant in sorted(mutants, key=lambda mutant: mutant.line, reverse=True):
+        place, new_lines = mutant.change
+        lines[place] = new_lines
+    return "\n".join(lines)
 
 
 def _one_line(lines):

@@ -14,6 +14,8 @@ from types import CodeType, FunctionType
 
 from cosmic_ray.exceptions import CosmicRayTestingException
 
+from tests.mutate.mutants import mutated_source
+
 _PROBE = "_note_statement"
 
 
@@ -34,11 +36,12 @@ class Functions:
                 self._by_place[_place_of(found.__code__)].append(found)
         gc.freeze()
 
-    def plant(self, mutant):
-        """Put the fault into its function. That replaces an earlier fault in the same function."""
+    def plant(self, mutants):
+        """Put these faults into their functions."""
         # Cosmic Ray puts this name into an `except` that is to catch nothing.
         builtins.CosmicRayTestingException = CosmicRayTestingException
-        self._replace(mutant.path, mutant.mutated, only=mutant.function)
+        for path in {mutant.path for mutant in mutants}:
+            self._replace(path, mutated_source([one for one in mutants if one.path == path]))
 
     def watch(self, note):
         """Call `note((path, line))` before each statement of a function."""
@@ -46,11 +49,10 @@ class Functions:
         for path, source in self._sources.items():
             self._replace(path, _with_probes(path, source))
 
-    def _replace(self, path, source, only=None):
+    def _replace(self, path, source):
         for key, code in self._compile(path, source).items():
-            if only in (None, code.co_qualname):
-                for function in self._by_place[_place_of(self._originals[path][key])]:
-                    function.__code__ = _with_cells_of(function, code)
+            for function in self._by_place[_place_of(self._originals[path][key])]:
+                function.__code__ = _with_cells_of(function, code)
 
     def _compile(self, path, source):
         """Return the code of each function by name and number. A property can have two."""

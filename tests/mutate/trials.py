@@ -9,7 +9,7 @@ _FIRST_ROUND_S = 2
 # The usual time of a test that has not been timed. It may have to start a server or Spark.
 UNTIMED_S = 30
 # Survivors of the first round are planted together, because hardly any of them fails a test.
-_GROUP_SIZE = 50
+_GROUP_SIZE = 60
 
 
 class Record(NamedTuple):
@@ -135,12 +135,12 @@ class Trials:
 
 
 def groups_of(mutants):
-    """Group mutants of neighbouring files. A function has one in a group, or they could cancel."""
+    """Group mutants of neighbouring files. Each statement has at most one in a group."""
     numbers = Counter()
     layers = defaultdict(list)
     for mutant in sorted(mutants, key=lambda mutant: (mutant.path, mutant.line)):
-        numbers[mutant.path, mutant.function] += 1
-        layers[numbers[mutant.path, mutant.function]].append(mutant)
+        numbers[mutant.path, mutant.statement] += 1
+        layers[numbers[mutant.path, mutant.statement]].append(mutant)
     return [
         layer[start : start + _GROUP_SIZE]
         for layer in layers.values()
