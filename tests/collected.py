@@ -11,10 +11,13 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
+
 from tests import tiers
 from tests.parts import ROOT
 
-_COLLECT = ("-m", "pytest", "-p", "tests.collected", "--collect-only", "-qqq", "-m", "")
+_COLLECT = ("-m", "pytest", "-p", "tests.collected", "--collect-only", "-qqq", "--sample", "-m", "")
+_IS_LONG = pytest.StashKey[bool]()
 
 
 class Collected(NamedTuple):
@@ -53,15 +56,24 @@ def pytest_addoption(parser):
     parser.addoption("--tests-file", type=Path, help="write the collected tests here, as JSON")
 
 
+def pytest_itemcollected(item):
+    # Later, `--sample` gives the marker to more tests.
+    item.stash[_IS_LONG] = item.get_closest_marker("soak") is not None
+
+
+def _markers_of(item):
+    names = {marker.name for marker in item.iter_markers()}
+    return sorted(names if item.stash[_IS_LONG] else names - {"soak"})
+
+
 def pytest_collection_finish(session):
-    beyond = set(tiers.beyond_the_sample(session.items))
     tests = [
         Collected(
             nodeid=item.nodeid,
-            markers=sorted({marker.name for marker in item.iter_markers()}),
+            markers=_markers_of(item),
             fixtures=sorted(tiers.fixtures_of(item)),
             database_servers=tiers.database_servers_of(item),
-            in_ci=item not in beyond and not item.get_closest_marker("soak"),
+            in_ci=not item.get_closest_marker("soak"),
         )
         for item in session.items
     ]

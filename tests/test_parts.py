@@ -6,7 +6,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from tests import parts, server_versions, soak
+from tests import collected, parts, server_versions, soak
 from tests.kill import long_run
 
 
@@ -74,6 +74,10 @@ def test_sigterm_ends_the_part_without_a_result(run, tmp_path):
         os.kill(int((tmp_path / "pid").read_text()), 0)
 
 
+def test_a_part_that_selects_no_test_fails(run):
+    assert run({"a": f"raise SystemExit({pytest.ExitCode.NO_TESTS_COLLECTED:d})"}) == (1, "a")
+
+
 def test_a_hung_part_fails(run, monkeypatch):
     monkeypatch.setattr(parts, "PART_S_MAX", 0.1)
     assert run({"a": "time.sleep(600)"})[0] == 1
@@ -104,3 +108,54 @@ def test_the_selected_folders_have_tests():
     groups = parts.file_groups()
     for start in (*soak.ON_DISK, *soak.SHARES, *server_versions.FOLDERS):
         assert any(name.startswith(start) for name in groups), start
+
+
+@pytest.fixture
+def only_tests(monkeypatch):
+    """Pretend that each of these files has one test with these markers, and no other has any."""
+
+    def pretend(markers_by_file, database_servers=()):
+        by_file = {
+            file: [collected.Collected(file, markers, [], database_servers, "soak" not in markers)]
+            for file, markers in markers_by_file.items()
+        }
+        monkeypatch.setattr(collected, "_by_file", lambda: by_file)
+        groups = {file.removeprefix("tests/"): [file] for file in by_file}
+        monkeypatch.setattr(parts, "file_groups", lambda *_, **__: groups)
+
+    return pretend
+
+
+def test_soak_lists_the_parts_that_select_tests_and_begins_with_the_cheapest(only_tests):
+    only_tests(
+        {
+            "tests/kills": ["soak", "kill", "spark"],
+            "tests/quick": [],
+            "tests/long": ["soak"],
+            "tests/file_sink/on_disk": [],
+            "tests/file_sink/on_a_server": ["server"],
+            "tests/connect": ["spark", "spark_4"],
+            "tests/frames": ["spark"],
+        }
+    )
+    with_tests = [part.name for part in soak.listed() if part.arguments[1] == "pytest"]
+    assert with_tests == [
+        "tests/file_sink/on_disk/1",
+        "spark-3.5/frames",
+        "tests/long/1",
+        "tests/kills/1",
+    ]
+
+
+def test_a_version_of_a_server_gets_only_the_parts_that_use_that_server(only_tests):
+    only_tests({"tests/sql": ["server"]}, database_servers=["mariadb"])
+    names = [part.name for part in server_versions.listed("unused")]
+    assert names == ["mysql-server=8.4/sql", "mysql-server=9/sql"]
+
+
+@pytest.mark.slow
+def test_the_sample_leaves_each_test_a_variant_in_ci():
+    tests = [test for test in collected.tests_in(["tests"]) if "soak" not in test.markers]
+    in_ci = {test.nodeid.partition("[")[0] for test in tests if test.in_ci}
+    assert any(not test.in_ci for test in tests)
+    assert {test.nodeid.partition("[")[0] for test in tests} - in_ci == set()

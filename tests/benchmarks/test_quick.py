@@ -181,7 +181,8 @@ def test_a_history_on_postgresql(postgresql_url, tmp_path, monkeypatch):
     _check(found, tmp_path, monkeypatch)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.sample(1)
 @pytest.mark.spark
 @pytest.mark.parametrize("module", [stream_batches, stream_overhead])
 def test_micro_batches_on_postgresql(module, spark, postgresql_url, tmp_path, monkeypatch):

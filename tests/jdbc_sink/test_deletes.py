@@ -258,7 +258,7 @@ KEYS = {
 }
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("table", BY_DRIVER, indirect=True)
 @pytest.mark.parametrize("kind", KEYS)
 def test_keys_of_other_types_are_deleted(table, kind):

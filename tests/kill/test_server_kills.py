@@ -34,7 +34,7 @@ def test_kills_at_named_and_random_moments_leave_exact_counts(new_world, log_in)
         checker.check()
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", sorted(MODES))
 def test_every_mode_survives_kills(new_world, mode):
     assert plain_gear.run(new_world(mode=mode), rounds=6).interrupted > 0

@@ -88,7 +88,8 @@ def test_of_drivers_that_commit_one_window_together_exactly_one_wins(lake, begin
     assert (winners, total(lake)) == ([1] * 5, 51)
 
 
-@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.sample(1)
 def test_jobs_that_create_one_table_together_all_write_once(lake):
     assert lake.read() is None  # this sets up Iceberg's SQL catalog
 

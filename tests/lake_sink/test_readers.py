@@ -213,7 +213,7 @@ def test_a_null_list_or_map_of_structs_stays_null(lake, mode):
     assert lake.read("spark", ("id", "=", 1)) == [{"id": 1, "points": None, "named": None}]
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 def test_spark_reads_what_its_tasks_wrote_through_the_sink(lake):
     query = """SELECT id, string(id % 2) AS part, id / 4 AS share, decimal(id) AS amount,
         timestamp_micros(id) AS at, array(id) AS ids, map('id', id) AS tags, struct(id) AS inner
@@ -322,7 +322,7 @@ def test_spark_finds_nan_and_null_among_numbers(lake, mode):
     assert {where: [row["id"] for row in lake.sql(query + where)] for where in wanted} == wanted
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 def test_aggregates_that_spark_takes_from_statistics_are_exact(lake, mode):
     rows = write_bounds(lake, mode)
@@ -388,7 +388,7 @@ def test_the_change_data_feed_has_each_change_once(delta, mode):
     assert sorted(tuple(row.values()) for row in changes) == expected
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize(
     "feature",

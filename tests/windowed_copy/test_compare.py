@@ -112,7 +112,6 @@ def test_a_rewrite_during_the_comparison_is_no_difference(shop, database, monkey
     assert "a migration has changed the table meanwhile" in shop.copy.said
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("database", ["postgresql"])
 def test_the_job_may_hold_its_slot(shop, database):
     holders = "SELECT count(*) FROM pg_stat_replication"

@@ -42,6 +42,7 @@ def first_client(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
     begin_natively(monkeypatch)
 
 
+@pytest.hookimpl(tryfirst=True)  # Otherwise --sample could keep only a variant that this removes.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Leave out the variants that would repeat a test, as `first_client` does not reach tasks."""
 

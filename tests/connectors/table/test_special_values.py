@@ -79,8 +79,8 @@ def target(postgresql):
     postgresql.drop_database(url)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("cursor", [None, "id"])
-@pytest.mark.soak
 def test_postgresql_gets_every_value_and_keeps_its_types(postgresql_url, target, tmp_path, cursor):
     types = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = {}"
     options, found = {"cursor": cursor, "lag_s": 0} if cursor else {}, []
@@ -138,6 +138,8 @@ def test_the_advised_argument_sets_a_value_aside(request, tmp_path, name, kind, 
     assert (place, json.loads(row)) == (["orders", "c", bad], {"id": "2"})
 
 
+@pytest.mark.slow
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("name", "kind", "values"),
     [
@@ -146,7 +148,6 @@ def test_the_advised_argument_sets_a_value_aside(request, tmp_path, name, kind, 
         ("duckdb", "timestamp", ["-infinity", "0044-03-15 (BC) 12:00:00", "infinity"]),
     ],
 )
-@pytest.mark.soak
 def test_a_window_can_end_at_a_special_key(request, target, tmp_path, name, kind, values):
     source = url_of(request, name)
     ask(source, f"CREATE TABLE orders (id int, k {kind}, PRIMARY KEY (id, k))")

@@ -173,7 +173,7 @@ def test_an_append_warns_if_its_letter_case_hides_values(spark, tmp_path, writer
     assert values_in_pyarrow(f"{tmp_path}/new", kind) == {1, 2}
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", ["parquet", "orc"])
 def test_the_same_types_always_fit(spark, tmp_path, kind):
     values = """1Y, 1S, 1F, 1.5, true, X'00', current_date(), now(), localtimestamp(),

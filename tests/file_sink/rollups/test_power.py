@@ -27,7 +27,7 @@ def world_of(base: Path, layout: str) -> World:
     return World(base, LAYOUTS[layout], [*SMALL], LocalStorage(base / "log"))
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @variants(
     ("windows", "only removals reached the disk", 9), layout=LAYOUTS, choice=CHOICES, step=STEPS
 )

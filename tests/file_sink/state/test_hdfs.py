@@ -67,7 +67,6 @@ def test_log_state_and_output_on_hdfs(spark: SparkSession, hdfs: HdfsService, on
     }
 
 
-@pytest.mark.soak
 @variants((True, 199), after=[False, True], step=[199, 1])
 def test_a_driver_may_die_at_every_step_on_hdfs(
     tmp_path: Path, on_hdfs: str, after: bool, step: int

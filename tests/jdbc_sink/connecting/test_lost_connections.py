@@ -9,6 +9,7 @@ from sqlalchemy import make_url
 
 from jdbc_sink import accumulate
 from jdbc_sink.errors import CommitsLost, DatabaseUnavailable, DatabaseUnusable
+from tests.file_sink.variants import soak
 from tests.jdbc_sink.connecting.conftest import (
     WORD,
     After,
@@ -27,8 +28,8 @@ from windowed.testing.sink_story import SCHEMA, hold
 from windowed_base.messages.errors import CommitUnknown, NotHeld, PreviousFailure
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("cut", [Proxy.cut_before, Proxy.cut_after])
+@pytest.mark.parametrize("cut", [Proxy.cut_before, soak(Proxy.cut_after)])
+@pytest.mark.parametrize("server_url", ["postgresql", soak("mariadb")], indirect=True)
 def test_a_run_survives_a_cut_at_each_of_its_steps(server_url, proxy, pipeline_on, cut):
     def at_commit_of(statement):
         proxy.let_pass(statement)

@@ -156,7 +156,8 @@ def test_single_files_get_one_snapshot_too(tmp_path):
         assert texts == {f"1,{value + 1}"}
 
 
-@SOAK
+@pytest.mark.slow
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", [Folders, Deltas])
 @pytest.mark.parametrize("event", ["kill", "second driver"])
 def test_that_replay_can_be_interrupted_at_each_step(tmp_path, kind, event):
@@ -189,7 +190,8 @@ def test_a_start_over_fences_a_driver_between_two_commits(tmp_path, kind):
     assert stored(place) == expected(WINDOWS)
 
 
-@SOAK
+@pytest.mark.slow
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", [Folders, Deltas])
 def test_a_start_over_can_be_killed_at_each_step(tmp_path, kind):
     for at in itertools.count(1):

@@ -209,7 +209,7 @@ def test_only_visible_objects_below_the_prefix_are_read(bucket):
     assert values(bucket.start(pattern="*.txt").drain()) == ["yes"]
 
 
-@pytest.mark.soak
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1010, pytest.param(4100, marks=pytest.mark.soak)])
 def test_many_objects_take_one_request_each_and_none_when_idle(bucket, count):
     bucket.put_all({f"{number:04}.txt": f"{number:04}\n" for number in range(count)})

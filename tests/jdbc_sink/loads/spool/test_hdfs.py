@@ -95,7 +95,6 @@ def test_what_nobody_can_hold_any_more_is_swept(spools: HdfsSpools, on_hdfs: str
     assert names_of(f"{on_hdfs}/{sink}") == []
 
 
-@pytest.mark.soak
 @pytest.mark.spark
 @pytest.mark.parametrize("database", ["duckdb", soak("sqlite")])
 def test_a_pipeline_loads_through_hdfs(

@@ -122,7 +122,8 @@ def test_an_overwrite_and_an_append_end_right_after_a_kill_at_any_step(first, re
     kill_at_each_step("files", request, [(first, [10]), ("append", [11, 21])])
 
 
-@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(5))
 @everywhere
 def test_any_program_ends_right_after_a_kill_at_any_step(kind, seed, request):

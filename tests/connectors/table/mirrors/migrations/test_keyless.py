@@ -165,8 +165,8 @@ def test_a_history_keeps_the_versions_of_rows_that_a_new_copy_finds_again(visits
     assert ask(visits.target, "SELECT n, page FROM visits WHERE valid_to IS NOT NULL") == [(1, "a")]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", ["apply_changes", "history"])
-@pytest.mark.soak
 def test_a_lake_table_follows(visits, tmp_path, mode):
     lake = DeltaLake(tmp_path)
     for statement in ("SELECT", f"UPDATE visits SET page = 'b' WHERE {ONE('n = 2')}") * 2:

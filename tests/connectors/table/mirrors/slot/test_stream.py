@@ -299,7 +299,7 @@ def test_a_server_shuts_down_during_a_slow_window_and_the_run_goes_on(outside, t
             run.wait()
 
 
-@pytest.mark.soak
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
 def test_the_session_has_the_engines_certificates(mirror, logical, tmp_path, driver):
     authority, phrase, source = Authority(tmp_path / "ca"), secrets.token_hex(8), mirror.source

@@ -59,8 +59,8 @@ def test_postgresql_gets_every_value_in_a_copy_and_in_changes(mirror, tell):
     assert "c23 is '[0:1]={a,b}' in the source" in said
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("target", ["duckdb", "sqlite", "mariadb"])
-@pytest.mark.soak
 @numbers_become_text
 def test_other_databases_get_what_they_hold(request, mirror, tell, target):
     mirror.target, mirror.tables = url_of(request, target), ["kinds", "orders"]
@@ -82,8 +82,8 @@ def test_other_databases_get_what_they_hold(request, mirror, tell, target):
         assert times == [("infinity", "-infinity", "0044-03-15 (BC)")]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["delta", "iceberg"])
-@pytest.mark.soak
 @numbers_become_text
 def test_a_lake_never_gets_a_number_for_infinity(mirror, tmp_path, name):
     def sinks():
@@ -320,8 +320,8 @@ def test_a_dead_letter_in_a_mirror_is_said_to_leave_a_stale_row(mirror, tmp_path
     assert "a mirror keeps the earlier row" in capsys.readouterr().err
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("target", ["postgresql", "duckdb"])
-@pytest.mark.soak
 def test_a_table_without_a_key_has_special_values_too(request, mirror, tell, target):
     mirror.target, mirror.tables = url_of(request, target), ["notes"]
     mirror.change("CREATE TABLE notes (n int, due date, price numeric(5, 2))")
