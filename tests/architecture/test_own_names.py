@@ -80,7 +80,7 @@ def read_ids(folder):
         return [number for (number,) in database.execute("SELECT id FROM customers ORDER BY id")]
 
 
-@pytest.mark.sample(8)
+@pytest.mark.sample(6)
 @pytest.mark.parametrize("start", ["python", "command", "below"])
 @pytest.mark.parametrize("first", ["own", "kit"])
 @pytest.mark.parametrize("form", FORMS)

@@ -39,8 +39,22 @@ def test_only_the_driver_finds_the_kit_and_its_folders(job):
     assert found == {"driver": [*world.KIT, "logs", "temporary"], "tasks": [[], []]}
 
 
-@pytest.mark.parametrize("name", PIPELINES)
+@pytest.mark.parametrize("name", [name for name in PIPELINES if name != "topic"])
 def test_tasks_take_each_row_from_the_source_to_every_sink(job, name):
+    check_pipeline(job, name)
+
+
+# In CI, test_connect.py has tasks read a topic through Spark Connect.
+@pytest.mark.parametrize(
+    "job",
+    ["classic", pytest.param("connect", marks=[pytest.mark.spark_4, pytest.mark.soak])],
+    indirect=True,
+)
+def test_tasks_take_each_record_of_a_topic_to_every_sink(job):
+    check_pipeline(job, "topic")
+
+
+def check_pipeline(job, name):
     shop, driver = job
 
     def run():

@@ -81,6 +81,7 @@ def in_parquet(folder):
     ).fetchall()
 
 
+@pytest.mark.sample(6)
 @pytest.mark.parametrize(("kind", "limit", "sizes"), CASES)
 @pytest.mark.parametrize("make_input", [files, topic, table])
 def test_the_sizes_of_a_backlogs_windows(

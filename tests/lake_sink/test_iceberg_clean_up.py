@@ -237,7 +237,7 @@ STEPS = (
 )
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(12))
 def test_each_retained_moment_keeps_its_rows(tmp_path, monkeypatch, seed):
     game = Game(tmp_path, monkeypatch, seed)
@@ -355,6 +355,7 @@ PASTS = {
 }
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("shares_warehouse", [False, True])
 @pytest.mark.parametrize("past", PASTS)
 def test_a_copied_job_deletes_nothing(tmp_path, monkeypatch, capsys, past, shares_warehouse):

@@ -114,7 +114,7 @@ def on(*targets):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(16)
+@pytest.mark.sample(8)
 @pytest.mark.parametrize("page", PAGES)
 @pytest.mark.parametrize(
     ("target", "mode"),

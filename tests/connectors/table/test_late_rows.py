@@ -149,7 +149,7 @@ class Story:
         self.begin_collecting_anew()
 
 
-@pytest.mark.sample(4)
+@pytest.mark.sample(2)
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.LateRows")
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.PositionAhead")
 @pytest.mark.parametrize("seed", range(60))

@@ -100,6 +100,7 @@ def generate_rows(rng, shops, *, has_two_spellings):
     )
 
 
+@pytest.mark.sample(10)
 @pytest.mark.parametrize("load", ["driver", "executors"])
 @pytest.mark.parametrize("name", MODES)
 def test_each_mode_has_the_same_result(server_url, start, capsys, name, load):

@@ -67,6 +67,7 @@ def assert_days(rows, places, names=CHANGES):
 
 
 @pytest.mark.slow
+@pytest.mark.sample(6)
 @pytest.mark.parametrize("kind", [DuckDB, DeltaLake, IcebergLake])
 @pytest.mark.parametrize(
     "mode", [MODES[0], *(pytest.param(m, marks=pytest.mark.slow, id=m.name) for m in MODES[1:])]

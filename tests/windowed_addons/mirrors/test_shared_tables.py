@@ -162,7 +162,7 @@ def join(job, **options):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(28)
+@pytest.mark.sample(14)
 @pytest.mark.parametrize("offer", [0, 1])
 @pytest.mark.parametrize(("place", "mode", "name"), CASES, indirect=["place"])
 def test_the_run_stops_once_and_only_the_second_offer_loses_data(

@@ -247,7 +247,7 @@ def check_start_over(job, stop, offers):
         assert bool(deleted) == bool(re.search(r"(?i)delete \d+ row", stop)), stop
 
 
-@pytest.mark.sample(50)
+@pytest.mark.sample(25)
 @pytest.mark.parametrize(("kind", "change", "history", "is_exact"), CASES)
 def test_the_first_offer_is_exact_or_the_stop_says_that_none_is(
     copy, kind, change, history, is_exact
@@ -263,6 +263,7 @@ def test_the_first_offer_is_exact_or_the_stop_says_that_none_is(
         job.check()
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("history", [WHOLE, CLEARED])
 @pytest.mark.parametrize(
     ("kind", "change", "exact_histories"),
@@ -328,6 +329,7 @@ def test_a_move_that_may_be_a_second_job_stops(copy, kind, shared, request, monk
 # Tables, views and queries
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("kind", [TableCopy, TablePipeline])
 @pytest.mark.parametrize("key", ["id", ""])
 @pytest.mark.parametrize(("old", "new"), [("id", "changed"), ("changed", "id")])

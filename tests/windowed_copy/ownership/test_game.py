@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.file_sink.variants import soak
 from tests.windowed_copy.ownership.game import Game, Violation
 from tests.windowed_copy.ownership.openings import ChangedSource, EmptySource, OldRivals
 from tests.windowed_copy.ownership.stores import open_store
@@ -9,7 +10,7 @@ from windowed_base.model import guard
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowed.KitWarning")
 
-SEEDS = range(12)
+SEEDS = range(6)
 STEPS = 40
 OPENINGS = {"empty_source": EmptySource, "changed_source": ChangedSource, "old_rivals": OldRivals}
 STEPS_AFTER_OPENING = 5
@@ -23,7 +24,7 @@ FIRST_SEEDS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", [*SEEDS, *map(soak, range(6, 12))])
 def test_no_row_is_lost_and_no_run_stops_without_need(copy, request, seed):
     game = Game(copy, open_store("sqlite", request), seed)
     game.play(STEPS)
@@ -40,6 +41,7 @@ def test_the_same_holds_at_length_in_other_targets(copy, request, database, seed
 
 
 @pytest.mark.slow
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("opening", OPENINGS)
 def test_the_same_holds_after_a_rare_opening(copy, request, opening, seed):

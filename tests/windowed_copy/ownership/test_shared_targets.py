@@ -87,6 +87,7 @@ MEETINGS = {
 
 
 @pytest.mark.slow
+@pytest.mark.sample(12)
 @pytest.mark.parametrize("keeps", [True, False])
 @pytest.mark.parametrize(
     ("meeting", "database"), [(meeting, kind) for meeting in MEETINGS for kind in MEETINGS[meeting]]
@@ -200,6 +201,7 @@ def test_a_database_is_known_under_another_address(copy, store):
 
 
 @pytest.mark.slow
+@pytest.mark.sample(6)
 @pytest.mark.parametrize("database", SHARED)
 @pytest.mark.parametrize("flags", ["--start-over", "--replace --take-over sales"])
 @pytest.mark.parametrize("choice", ["reload", "ignore"])

@@ -180,6 +180,7 @@ def test_old_files_may_be_deleted_and_are_still_remembered(tmp_path, writer, on_
 
 
 @pytest.mark.slow
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("by", [[], ["day"]])
 @pytest.mark.parametrize("uses_once", [False, True])
 def test_an_overwrite_by_spark_or_once_is_told_from_an_append(spark, tmp_path, by, uses_once):

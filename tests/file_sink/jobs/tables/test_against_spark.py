@@ -116,7 +116,7 @@ class Program:
 
 
 def list_programs():
-    in_ci = [("hive", 0), ("hive", 2), ("hive", 5), ("memory", 1), ("memory", 3), ("memory", 4)]
+    in_ci = [("hive", 0), ("hive", 2), ("hive", 5), ("memory", 1), ("memory", 4)]
     every = [(catalog, seed) for catalog in ("hive", "memory") for seed in range(40)]
     return [case if case in in_ci else soak(*case) for case in every]
 

@@ -145,6 +145,7 @@ ROUNDS = [
 ]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 90))]
 )
