@@ -5,10 +5,11 @@ import re
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import cached_property
-from os.path import commonprefix
+from itertools import takewhile
 
 from cosmic_ray.ast import ast_nodes, get_ast
 from cosmic_ray.mutating import mutate_code
+from cosmic_ray.operators.boolean_replacer import AddNot
 from cosmic_ray.operators.operator import Operator
 from cosmic_ray.plugins import get_operator
 from parso.python.tree import Keyword
@@ -107,8 +108,8 @@ class Mutant:
         """The slice of the file's lines that the fault replaces, and the lines in their place."""
         old = self.source.splitlines()
         new = mutate_code(self.source, self.operator, self.occurrence).splitlines()
-        same_before = len(commonprefix([old, new]))
-        same_after = len(commonprefix([old[same_before:][::-1], new[same_before:][::-1]]))
+        same_before = _count_equal(old, new)
+        same_after = _count_equal(reversed(old[same_before:]), reversed(new[same_before:]))
         return slice(same_before, len(old) - same_after), new[same_before : len(new) - same_after]
 
     @cached_property
@@ -117,6 +118,11 @@ class Mutant:
         place, new_lines = self.change
         before = _one_line(self.source.splitlines()[place])
         return f"{self.name} {self.function}: `{before}` -> `{_one_line(new_lines)}`"
+
+
+def _count_equal(old_lines, new_lines):
+    """Count the lines before the first difference."""
+    return sum(takewhile(bool, map(str.__eq__, old_lines, new_lines)))
 
 
 def mutated_source(mutants):
@@ -142,6 +148,8 @@ def mutants_of(path, source):
         for occurrence, (node, line) in enumerate(places):
             if _only_declares(node) or _only_logs(node) or _only_words(node):
                 continue
+            if isinstance(operator, AddNot) and node.children[1].type == "namedexpr_test":
+                continue  # `if not found := …` is a syntax error.
             body = _bodies_around(node)[-1]
             function = _qualified_name(body.parent)
             key = path, function, type(operator).__name__, _one_line([source_lines[line - 1]])
