@@ -203,3 +203,23 @@ def test_a_closed_log_must_be_opened_anew(storage: MemoryStorage) -> None:
     log.open(PIPELINE, "run-a")
     log.scan()
     assert log.append(draft(2)).id == 2
+
+
+def test_a_log_has_a_header_once_it_is_open_and_created(storage: MemoryStorage) -> None:
+    log = WindowLog(storage)
+    assert not log.has_header
+    log.open(PIPELINE, "run-a")
+    assert not log.has_header
+    log.create()
+    assert log.has_header
+
+
+def test_the_positions_are_the_headers_until_a_window_is_known(storage: MemoryStorage) -> None:
+    log = WindowLog(storage)
+    log.renew(PIPELINE, "run-a", 8, {"lines": 70})
+    log.create()
+    assert log.positions == {"lines": 70}
+    log.scan()
+    assert log.positions == {"lines": 70}
+    log.append(draft(8))
+    assert log.positions == {"lines": 8}

@@ -8,6 +8,7 @@ from tests.windowlog.drafts import PIPELINE, begun, draft, opened, tear
 from windowed.testing.faults import ForgetfulStorage
 from windowed_base.messages.errors import Fenced
 from windowlog.log import WindowLog
+from windowlog.records import record_name
 from windowlog.storage.memory import MemoryStorage
 
 
@@ -120,3 +121,19 @@ def test_a_newest_plan_that_is_purged_while_a_log_is_scanned_is_another_drivers(
     windows.sync = purged_meanwhile  # type: ignore[method-assign]
     with pytest.raises(Fenced, match="mark has moved to 4"):
         log.scan()
+
+
+@pytest.mark.parametrize(("folder", "record_id"), [("headers", 8), ("windows", 3)])
+def test_a_record_that_a_start_found_deleted_stays_deleted_after_a_power_cut(
+    folder: str, record_id: int
+) -> None:
+    """A user who restores a backup deletes the newer records, and does not sync their folder."""
+    place = ForgetfulStorage()
+    log = begun(place, 3)
+    if folder == "headers":
+        log.renew(PIPELINE, "run-a", record_id, {})
+        log.create()
+    place.within(folder).delete(record_name(record_id), durable=False)
+    seen = opened(place).scan()
+    place.power_loss()
+    assert opened(place).scan() == seen

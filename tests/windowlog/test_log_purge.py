@@ -309,3 +309,30 @@ def test_a_lasting_recording_is_deleted_only_on_its_writers_word(storage: Memory
     assert storage.within("rows").list() == lasting
     log.purge_recordings(still_needed=lambda names, mark: set())
     assert storage.within("rows").list() == []
+
+
+def test_no_recording_is_deleted_while_the_oldest_plan_is_damaged(storage: MemoryStorage) -> None:
+    """Only that plan can tell which older pieces are still in use."""
+    log = begun(storage, 3)
+    pieces = log.recordings.write(1, "run-a", pyarrow.table({"n": [1]}))
+    log.purge(2)
+    tear(storage, "000000000002.json")
+    log.purge_recordings(reused=lambda window: set())
+    assert storage.within("rows").list() == pieces
+    log.purge(3)
+    log.purge_recordings(reused=lambda window: set())
+    assert storage.within("rows").list() == []
+
+
+def test_recorded_rows_name_their_run_and_last_as_long_as_their_plan(
+    storage: MemoryStorage,
+) -> None:
+    log = begun(storage, 1)
+    pieces = log.recorder("run-a").record(pyarrow.table({"n": [1]}))
+    [name] = storage.within("rows").list()
+    assert name.startswith("000000000002.run-a.")
+    for window_id, kept in ((2, pieces), (3, [])):
+        log.append(draft(window_id))
+        log.purge(window_id)
+        log.purge_recordings()
+        assert storage.within("rows").list() == kept

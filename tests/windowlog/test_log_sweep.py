@@ -9,6 +9,7 @@ from windowed.testing.faults import every_fault
 from windowed_base.contracts import Storage
 from windowed_base.messages.errors import PreviousFailure, StorageFailed
 from windowed_base.model.values import Skip
+from windowed_base.model.wiring import Adoption
 from windowlog.storage.memory import MemoryStorage
 
 
@@ -113,3 +114,31 @@ def _story(storage: Storage) -> None:
         log.purge(log.newest - 1, 1)
         log.sweep(1)
     log.purge(4)
+
+
+def test_a_file_that_is_no_plan_is_never_swept(storage: MemoryStorage) -> None:
+    begun(storage, 3)
+    storage.within("windows").create("notes.txt", b"of a user")
+    assert opened(storage).purge(3) == 2
+    assert storage.within("windows").list() == ["000000000003.json", "notes.txt"]
+
+
+def test_a_sweep_with_nothing_to_delete_lists_no_folder(
+    storage: MemoryStorage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A run sweeps after each window, and on an object store each listing is a request."""
+    log = begun(storage, 3)
+    log.purge(2)
+    monkeypatch.setattr(MemoryStorage, "list", _fails)
+    assert log.sweep() == 0
+
+
+def test_of_the_resets_below_the_mark_only_those_just_before_it_count(
+    storage: MemoryStorage,
+) -> None:
+    """A reset takes effect after its window, so the one beside window 2 says where 3 begins."""
+    log = begun(storage, 3)
+    for window_id, end in ((1, 10), (2, 20)):
+        log.notes.adopt(Adoption(window_id, "lines", None, end, "reset"))
+    log.purge(3, 0)
+    assert [(n, plan.end) for n, plan in log.plans_after("lines", 0)] == [(2, 20), (3, 3)]

@@ -62,3 +62,9 @@ def test_attempts_are_gathered_by_record_in_order() -> None:
 def test_a_name_that_is_no_single_path_component_is_refused(name: object) -> None:
     with pytest.raises(BadArgument, match="single path component"):
         check_name(name)
+
+
+def test_only_staged_names_before_the_floor_that_nobody_keeps_are_removable() -> None:
+    old, kept, current = (records.new_staged_name(window_id, "run") for window_id in (3, 4, 5))
+    names = ["notes.txt", "000000000001.json", old, kept, current]
+    assert records.removable_names(names, [kept], floor=5) == [old]

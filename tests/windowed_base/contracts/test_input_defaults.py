@@ -5,6 +5,9 @@ import pytest
 
 from windowed import BadArgument, Bounds, Input, InputIdentity, Part, Pipeline, Plan
 from windowed.testing import InputContract, ListSink
+from windowed_base.contracts import InputContext
+from windowed_base.model.findings import Findings
+from windowlog.log import WindowLog
 
 SCHEMA = pyarrow.schema([("n", pyarrow.int64())])
 
@@ -89,3 +92,20 @@ def test_the_contract_demands_verify_unless_the_rows_are_recorded(tmp_path):
 def test_read_is_needed_only_if_no_other_method_takes_its_place(flag):
     assert Input.undefined_methods(type("Own", (Input,), {})()) == ["identity", "plan", "read"]
     assert Input.undefined_methods(type("Own", (Input,), {flag: True})()) == ["identity", "plan"]
+
+
+@pytest.mark.parametrize("flag", [None, "is_consumed", "limits_deliveries"])
+def test_a_check_reads_no_records_if_that_would_count_as_a_delivery(flag):
+    source = type("Own", (Input,), {flag: True} if flag else {})()
+    findings = Findings("numbers")
+    may_plan = source.preflight(findings, None, Bounds(None))
+    levels = [finding.level for finding in findings]
+    assert (may_plan, levels) == ((False, ["unchecked"]) if flag else (True, []))
+
+
+def test_a_context_without_a_recorder_does_not_pretend_to_keep_rows():
+    context = InputContext(None, "source", WindowLog.in_memory().memory("source"), lambda _: ())
+    with pytest.raises(NotImplementedError, match="without recorder="):
+        context.recorder.record(SCHEMA.empty_table())
+    with pytest.raises(NotImplementedError, match="without recorder="):
+        context.recorder.rows(["piece"])

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from tests.windowlog.drafts import NOON, draft
 from windowed_base.model.codec import decode, encode, format_time, parse_time
+from windowed_base.model.location import ResolvedLocation
 from windowed_base.model.values import Json, Part, Plan
 from windowed_base.model.window import (
     from_json,
@@ -19,6 +20,7 @@ from windowed_base.model.window import (
     plan_to_json,
     to_json,
 )
+from windowed_base.model.wiring import Held, SinkIdentity
 
 JSON = st.recursive(
     st.none()
@@ -108,3 +110,48 @@ def test_time_is_written_in_utc_with_microseconds() -> None:
     assert parse_time(format_time(moment)) == moment
     assert parse_time("2024-02-29T12:00:00.123456Z") == NOON
     assert parse_time("2024-02-29T12:00:00.123456Z").utcoffset() == UTC.utcoffset(None)
+
+
+@pytest.mark.parametrize(("usual_windows", "stored"), [(1, None), (2, 2), (40, 40)])
+def test_a_replay_knows_how_much_a_plan_was_widened(usual_windows: int, stored: int | None) -> None:
+    """The limit on rejects grows with it. The record of a usual plan does not have the field."""
+    body = plan_to_json(Plan((), 3, usual_windows=usual_windows))
+    assert body.get("usual_windows") == stored
+    assert plan_from_json(_stored(body)).usual_windows == usual_windows
+
+
+@pytest.mark.parametrize("locations", [{}, {"counts": ResolvedLocation("/data/out")}])
+def test_locations_are_stored_if_any_are_known(locations: dict[str, ResolvedLocation]) -> None:
+    body = to_json(replace(draft(5), locations=locations), log_id="", previous="", planned_at=NOON)
+    assert ("locations" in body) == bool(locations)
+    assert from_json(_stored(body), digest="").locations == locations
+
+
+TARGET = SinkIdentity("orders", "append")
+FIFTH = from_json(to_json(draft(5), log_id="log", previous="before", planned_at=NOON), digest="own")
+
+
+@pytest.mark.parametrize(
+    ("held", "expected"),
+    [
+        (None, False),
+        (Held("log", 4, "before", "run", TARGET), False),
+        (Held("log", 5, "own", "run", TARGET), True),
+        (Held("log", 6, "later", "run", TARGET), True),
+        (Held("another log", 6, "later", "run", TARGET), False),
+        (Held("log", 6, "later", "run", SinkIdentity("refunds", "append")), False),
+    ],
+)
+def test_a_sink_has_a_window_only_by_an_entry_of_the_same_log_and_target(
+    held: Held | None, expected: bool
+) -> None:
+    assert FIFTH.is_in(held, TARGET) is expected
+
+
+@pytest.mark.parametrize(("idle_windows", "expected"), [(0, 4), (1, 3), (3, 1)])
+def test_a_window_follows_the_last_one_that_its_table_committed(
+    idle_windows: int, expected: int
+) -> None:
+    window = replace(FIFTH, idle_windows=idle_windows)
+    entries = [Held("log", window_id, "before", "run", TARGET) for window_id in range(10)]
+    assert [held.window_id for held in entries if window.follows(held, TARGET)] == [expected]

@@ -7,7 +7,7 @@ import resource
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -24,6 +24,8 @@ from windowed_base.messages.errors import (
     StorageUnsuitable,
 )
 from windowed_base.messages.waits import Waits
+from windowed_base.model.findings import Findings
+from windowlog.log import WindowLog
 from windowlog.storage import LocalStorage
 from windowlog.storage.local import STALE_S
 
@@ -283,12 +285,70 @@ def run(module: str, *arguments: str) -> str:
     return output
 
 
-def test_a_service_does_not_take_a_folder_that_is_away_for_an_empty_one(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "work",
+    [
+        LocalStorage.list,
+        lambda storage: storage.read("a"),
+        lambda storage: storage.create("a", b""),
+    ],
+    ids=["list", "read", "create"],
+)
+def test_a_service_neither_trusts_nor_replaces_a_folder_that_is_away(
+    tmp_path: Path, work: Callable[[LocalStorage], object]
+) -> None:
+    """In a new folder, a record could be created for a second time."""
     storage = LocalStorage(tmp_path / "log")
     storage.create("a", b"1")
     with calling(waits=Waits(is_service=True)):
         remember_folder(str(tmp_path / "log"))
         (tmp_path / "log").rename(tmp_path / "away")
         with pytest.raises(FolderAway):
-            storage.list()
+            work(storage)
+    assert not (tmp_path / "log").exists()
     assert storage.list() == []
+
+
+@pytest.mark.parametrize(("umask", "mode"), [(0o000, 0o666), (0o002, 0o664), (0o077, 0o600)])
+def test_the_umask_decides_who_may_read_and_write_a_record(
+    tmp_path: Path, umask: int, mode: int
+) -> None:
+    before = os.umask(umask)
+    try:
+        LocalStorage(tmp_path).create("a", b"1")
+    finally:
+        os.umask(before)
+    assert (tmp_path / "a").stat().st_mode & 0o777 == mode
+
+
+def test_the_temporary_file_that_a_creation_left_is_swept_once_it_is_old(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "unlink", lambda path: None)
+        LocalStorage(tmp_path).create("a", b"1")
+    [leftover] = tmp_path.glob(".*")
+    os.utime(leftover, (0, 0))
+    storage = LocalStorage(tmp_path)
+    assert storage.list() == ["a"]
+    storage.create("b", b"2")
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "b"]
+
+
+def test_a_path_object_that_holds_bytes_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "log").mkdir()
+    [entry] = os.scandir(bytes(tmp_path))
+    with pytest.raises(BadArgument, match="Pass the path of a folder"):
+        LocalStorage(entry)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("blocked", [(), ("log",), ("mirror",), ("log", "mirror")])
+def test_a_check_names_each_side_of_a_log_that_cannot_take_records(
+    tmp_path: Path, blocked: tuple[str, ...]
+) -> None:
+    for name in blocked:
+        (tmp_path / name).touch()
+    findings = Findings("counts")
+    WindowLog(tmp_path / "log", mirror=tmp_path / "mirror").storage.preflight(findings)
+    found = [finding.text.partition(" is not a folder")[0] for finding in findings.errors]
+    assert found == [str(tmp_path / name) for name in blocked]

@@ -181,3 +181,15 @@ def test_closing_is_a_new_start_after_a_failed_fsync(quick_folder: Path) -> None
         storage.close()
         storage.create("record", b"data")
         assert storage.read("record") == b"data"
+
+
+@pytest.mark.parametrize(("name", "said"), [("record", "syncing record"), (None, "syncing it")])
+def test_a_failed_sync_says_whether_it_was_of_a_record_or_of_the_folder(
+    quick_folder: Path, name: str | None, said: str
+) -> None:
+    with watched(quick_folder / "base") as fake:
+        storage = root(fake.base)
+        storage.create("record", b"data")
+        fake.before = fail_all("fsync", errno.EIO)
+        with pytest.raises(StorageFailed, match=f"{said} failed"):
+            storage.sync(name)
