@@ -108,6 +108,7 @@ def test_a_state_is_found_before_the_first_window_though_the_mark_is_past_it() -
         ((), (), 3, 3),
         ((ACheckpoint(5),), (), 5, 5),
         ((ACheckpoint(4), ACheckpoint(6)), (), 4, 6),
+        ((ACheckpoint(3), ACheckpoint(6)), (), 3, 6),
         ((ACheckpoint(4), ACheckpoint(6, whole=False)), (), 4, 4),
         ((ACheckpoint(5, same_digest=False),), (), 5, 3),
         ((ACheckpoint(8),), (), 3, 3),
@@ -121,3 +122,25 @@ def test_plans_are_looked_at_down_to_the_oldest_checkpoint(
     is gone on from."""
     facts = _facts(*checkpoints, emptied=emptied)
     assert (facts.oldest_plan_to_read, facts.needed_from) == (looked_at, needed)
+
+
+def test_a_state_that_cannot_be_restored_puts_the_start_before_the_first_window() -> None:
+    assert _facts(handed_on=True).start == 2
+
+
+@pytest.mark.parametrize(
+    ("log", "checkpoints", "emptied", "expected"),
+    [
+        (ALog(3, 8), (6,), (), 3),
+        (ALog(5, 8), (6, 8), (), 7),
+        (ALog(5, 8), (8,), (), 9),
+        (ALog(5, 8), (), (), 5),
+        # The plan beside which the state was emptied is torn, and counts as never written.
+        (ALog(5, 8, torn=True), (), (9,), 5),
+    ],
+)
+def test_a_replay_can_begin_only_after_a_window_whose_state_is_known(
+    log: ALog, checkpoints: tuple[int, ...], emptied: tuple[int, ...], expected: int
+) -> None:
+    facts = _facts(*map(ACheckpoint, checkpoints), log=log, emptied=emptied)
+    assert facts.oldest_begin == expected

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from pathlib import Path
+
 import pytest
 
 from tests.windowed.made import HeardInput, HeardSink
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, tear
-from windowed.recovery.facts import Facts, read_facts
+from windowed.recovery.facts import Facts, highest_window, read_facts
 from windowed.testing.fakes import ListSink
 from windowed_base.contracts import SinkContext
 from windowed_base.model import codec
 from windowed_base.model.window import to_json
-from windowed_base.model.wiring import Adoption, Held, InputIdentity
+from windowed_base.model.wiring import Adoption, Held, InputIdentity, SinkIdentity
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
 
@@ -178,3 +181,76 @@ def test_facts_read_twice_are_equal(storage: MemoryStorage) -> None:
     tear(storage, "000000000003.json")
     assert _facts(storage, 1) == _facts(storage, 1)
     assert _facts(storage, 1) != _facts(storage, 2)
+
+
+def test_a_damaged_plan_tells_no_digest_of_the_window_before_it(storage: MemoryStorage) -> None:
+    begun(storage, 5)
+    tear(storage, "000000000003.json")
+    assert set(_facts(storage, 3).digests) == {0, 4, 5}
+
+
+class _Placed(HeardInput):
+    """An input of lines in the given folder."""
+
+    def __init__(self, place: str) -> None:
+        super().__init__([], [])
+        self.place = place
+
+    def identity(self) -> InputIdentity:
+        return InputIdentity("files/lines", self.place)
+
+
+class _OwnAttribute(_Placed):
+    """An input that reads no topics, and uses the name `extends` for something of its own."""
+
+    extends = "base.yaml"
+
+
+class _Topics(_Placed):
+    """An input of topics, which may add to those that it has read."""
+
+    def mixes(self, name: str) -> bool:
+        return False
+
+    def extends(self, earlier: InputIdentity) -> bool:
+        return self.place.startswith(f"{earlier.place}, ")
+
+
+@pytest.mark.parametrize(
+    ("kind", "suffix", "is_same"),
+    [
+        (_Placed, "in", True),
+        (_Placed, "link", True),
+        (_Placed, "other", False),
+        (_OwnAttribute, "other", False),
+        (_Topics, "in, more", True),
+        (_Topics, "other", False),
+    ],
+)
+def test_an_input_is_unchanged_under_another_spelling_or_with_added_topics(
+    storage: MemoryStorage, tmp_path: Path, kind: type[_Placed], suffix: str, is_same: bool
+) -> None:
+    (tmp_path / "link").symlink_to(tmp_path / "in")
+    logged = _Placed(f"{tmp_path}/in").identity()
+    begun(storage, 0).append(replace(draft(1), inputs={"lines": logged}))
+    source = kind(f"{tmp_path}/{suffix}")
+    facts = read_facts(opened(storage), {"lines": source}, {})
+    assert facts.configured_inputs() == {"lines": logged if is_same else source.identity()}
+
+
+@pytest.mark.parametrize(
+    ("folder", "expected"),
+    [("windows", 7), ("marks", 7), ("inputs/lines", 7), ("headers", 6), ("inputs/other", 0)],
+)
+def test_the_highest_window_counts_every_record_that_a_new_log_could_mistake_for_its_own(
+    storage: MemoryStorage, folder: str, expected: int
+) -> None:
+    """Damaged records count too. A header has the number of a window that may not exist yet."""
+    log = WindowLog(storage)
+    place = log.storage
+    for name in folder.split("/"):
+        place = place.within(name)
+    place.create("000000000007.json", b"damaged")
+    assert highest_window(log, ["lines"], {"counts": None}) == expected
+    ahead = Held("log", 9, "digest", "run-a", SinkIdentity("table", "append"))
+    assert highest_window(log, ["lines"], {"counts": ahead}) == 9
