@@ -11,6 +11,7 @@ from jdbc_sink.ledgers.notes import Notes
 from jdbc_sink.ledgers.rows import LedgerRow
 from tests.jdbc_sink.windows import Bench, sink_on
 from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import Fenced
 
 OTHER_LOG = "33333333-3333-3333-3333-333333333333"
 
@@ -105,3 +106,32 @@ def test_a_sink_whose_row_is_damaged_is_taken_to_have_filled_its_table(bench):
 def test_the_only_table_of_a_sink_has_no_frames_name(bench):
     """The guard passes this name on to methods that take None for a sole target."""
     assert [target.frame for target in bench.sink.survey_targets()] == [None]
+
+
+@pytest.mark.parametrize(
+    ("name", "batch_run"), [("out", None), ("renamed", None), ("out", "monday")]
+)
+def test_after_each_adopt_a_sink_works_with_the_notes_of_its_stored_row(bench, name, batch_run):
+    """Its next window stores them again. A batch run goes by the notes of its job's row."""
+    bench.sink._ledger.zone = "Asia/Tokyo"
+    bench.hold(("c", 3))
+    latest = bench.sink.held()
+    bench.sink.open(SinkContext("contract", name, latest.log_id, "run", batch_run=batch_run))
+    ledger = bench.sink._ledger
+    if bench.sink.held() is None:
+        bench.sink.adopt(None, latest)
+    assert (ledger.notes.zone, ledger.notes.reached) == ("Asia/Tokyo", 0)
+    with pytest.raises(Fenced):
+        bench.sink.adopt(replace(latest, window_id=9), bench.story.beginning)
+    assert (ledger.notes.zone, ledger.notes.reached) == ("Asia/Tokyo", 0)
+    bench.sink.adopt(latest, bench.story.beginning)
+    assert (ledger.notes.zone, ledger.notes.reached) == ("Asia/Tokyo", 0 if batch_run else 3)
+
+
+def test_a_move_keeps_the_notes_that_were_stored_since_the_row_was_read(bench):
+    before = bench.sink.held()
+    bench.ask(
+        "UPDATE window_ledger SET positions = json_set(positions, '$.\"\".zone', 'Asia/Tokyo')"
+    )
+    bench.sink.adopt(before, replace(before, window_id=1))
+    assert stored_notes(bench).zone == "Asia/Tokyo"
