@@ -438,9 +438,8 @@ class Loop:
             self.purge(DELETIONS_AT_ONCE)
         else:
             with self.timing.step("purge"):
-                self.components.log.sweep(
-                    DELETIONS_AT_ONCE
-                )  # These plans are below the mark already.
+                # These plans are below the mark already.
+                self.components.log.sweep(DELETIONS_AT_ONCE)
 
     def purge(self, at_once: int | None = None) -> None:
         """Step 10: move the low-water mark (I5), and delete up to `at_once` plans (None: all)."""
@@ -451,8 +450,8 @@ class Loop:
             self._look_for_redo()
             mark = min(self._last_without_replay(), self._last_not_kept(), *folded)
             self.components.log.purge(mark, at_once)
-            reused = dimension_pieces if dimensions_of(self.components.inputs) else None
-            if reused is not None or self.components.records_rows:
+            if self.components.records_rows:
+                reused = dimension_pieces if dimensions_of(self.components.inputs) else None
                 self.components.log.purge_recordings(reused, self.components.mirrors.still_needed)
 
     def _last_without_replay(self) -> int:
