@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.windowed.made import Ear, HeardInput, HeardSink, pipeline, rows, same, words
+from tests.windowed.made import Ear, HeardInput, HeardSink, On, pipeline, rows, same, words
 from tests.windowed.recorded.shop import DiesAfter
 from windowed.engine import loop as loop_module
 from windowed.errors import ReadDifferently
@@ -273,11 +273,13 @@ def test_recordings_of_64_mib_are_purged_without_waiting_for_more_windows(size, 
 
     def transform(lines):
         marks.append(log.low_water_mark())
-        log.recordings.written_bytes = size
         return lines
 
+    def grow():
+        log.recordings.written_bytes = size
+
     made = pipeline(rows(["a"], ["b"], ["c"]), transform=transform, log=log, deterministic=False)
-    made.run(None, progress=False)
+    made.run(None, progress=False, listeners=[On(committed=grow)])
     assert marks == [1, 1, mark]
 
 
