@@ -103,6 +103,8 @@ class Pages:
         new_rows = [row for row in distinct if self.order.is_new(row, position)]
         if position.keys is None and len(new_rows) < len(distinct):
             self._warn_of_missing_keys(after)
+        if any(self.order.has_changed(row, position) for row in distinct):
+            self._warn_of_changed_row(after)
         self._most_rows = max(self._most_rows, len(rows))
         if self.order.key_columns and failure is None:
             self._warn_if_strict(rows, after)
@@ -267,6 +269,17 @@ class Pages:
             " an earlier value, which also reads the other rows after that value again."
         )
         self._warn_once("keys", text)
+
+    def _warn_of_changed_row(self, after: Any) -> None:
+        """Reading it again would be a guess: a field such as a signed URL differs in every call."""
+        text = (
+            f"Input {self._name} drops a row with {self.cursor} {_shown(after)} that has changed"
+            f" since it was read, because it has kept its {self.cursor} and its"
+            f" {', '.join(self.order.key_columns)}. To read each version, add a column that tells"
+            " them apart to key_columns. Then use `windowed reset` with an earlier value, which"
+            " also reads the other rows after that value again."
+        )
+        self._warn_once(f"changed at {after}", text)
 
     def _warn_if_cut(self, size: int, after: Any) -> None:
         """A source may cut its pages at another size, and a tie would then look like its end."""

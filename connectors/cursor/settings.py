@@ -22,7 +22,7 @@ from windowed_base.rows.schema import arrow_schema, schema_of
 
 from ..decoding.json_values import Unfit
 from .errors import BadSubclass
-from .positions import Position, RowOrder
+from .positions import Position, RowOrder, digest_of
 from .rows import RowConverter
 
 _EXAMPLE_BY_ATTRIBUTE = {
@@ -50,7 +50,8 @@ class Settings:
     """What a subclass of CursorInput has declared. The constructor checks it.
 
     The log stores a position as {"id": 42}. If it has keys, they stand beside the value, as in
-    {"day": "2026-12-24", "keys at day": {"columns": ["id"], "seen": [["7"], ["9"]]}}.
+    {"day": "2026-12-24", "keys at day": {"columns": ["id"], "seen": [["7"], ["9"]], "digests": …}}.
+    "digests" maps the schema's digest to the digests of those rows, since a new column changes all.
 
     Attributes:
         page_size: The rows in a full page, or None if the cursor may have no ties.
@@ -66,6 +67,7 @@ class Settings:
         _refuse_single_precision(self.columns)
         schema = schema_of(declared.schema)
         self.rows = RowConverter(schema)
+        self._schema_digest = digest_of(schema)
         cursor_field = _find_cursor_field(schema, self.cursor)
         self._positions = RowConverter({"type": "struct", "fields": [cursor_field]})
         self._order = _ORDER_BY_TYPE[cursor_field["type"]]
@@ -80,9 +82,12 @@ class Settings:
         """Return the stored form of a position."""
         stored: dict[str, Any] = {self.cursor: _stored_value(position.value)}
         if position.keys is not None:
-            seen = [list(key) for key in sorted(position.keys, key=repr)]
-            columns = list(self.order.key_columns)
-            stored[_keys_entry(self.cursor)] = {"columns": columns, "seen": seen}
+            digests = position.digests
+            stored[_keys_entry(self.cursor)] = {
+                "columns": list(self.order.key_columns),
+                "seen": [list(key) for key in sorted(position.keys, key=repr)],
+                "digests": {} if digests is None else {self._schema_digest: sorted(digests)},
+            }
         return stored
 
     def decode(self, position: Json) -> Position:
@@ -97,7 +102,9 @@ class Settings:
                 keys: Any = position.get(_keys_entry(self.cursor))
                 if keys is None or tuple(keys["columns"]) != self.order.key_columns:
                     return Position(value)
-                return Position(value, frozenset(map(tuple, keys["seen"])))
+                seen = frozenset(map(tuple, keys["seen"]))
+                digests = keys.get("digests", {}).get(self._schema_digest)
+                return Position(value, seen, None if digests is None else frozenset(digests))
         if isinstance(position, dict) and (cursor := cursor_of(position)):
             position = {cursor: position[cursor]}  # The keys are many, and quote rows.
         allowed = (

@@ -223,6 +223,43 @@ def test_different_rows_with_one_key_are_refused_and_equal_ones_are_read_once():
     assert copy(answering(rows, rows, **declared | {"key_columns": ["key", "v"]})) == rows
 
 
+VERSIONED = "id bigint, at bigint, version int"
+
+
+def loaded_versions(window=100):
+    """Return an API, and a run that has read its three rows. Two of them are at the position."""
+    api = Api(9, [1, 2, 2])
+    api.rows = [row | {"version": 1} for row in api.rows]
+    attributes = {"schema": VERSIONED, "max_records_per_window": window}
+    run = InputRun(lambda: OnePage(api, **attributes)).start()
+    assert len(run.drain()) == 3
+    return api, run.stop(), attributes
+
+
+@pytest.mark.parametrize("window", [1, 100])
+@pytest.mark.parametrize("changed", [1, 2])
+@pytest.mark.parametrize("later_rows", [[], [{"id": 3, "at": 2}], [{"id": 3, "at": 3}]])
+def test_a_second_version_at_the_position_is_warned_of_and_can_be_read(window, changed, later_rows):
+    api, run, attributes = loaded_versions(window)
+    api.rows[changed]["version"] = 2
+    api.rows += [row | {"version": 1} for row in later_rows]
+    with pytest.warns(KitWarning, match="drops a row with at 2 that has changed since it was read"):
+        assert counted(run.start().drain()) == counted(later_rows)
+
+    attributes["key_columns"] = ["id", "version"]
+    run.stop().start().reset("at=1")
+    with pytest.warns(KitWarning, match="drops all rows with at 1"):
+        assert sorted(run.stop().start().drain(), key=lambda row: row["id"]) == api.rows[1:]
+
+
+def test_a_new_column_does_not_make_the_rows_at_the_position_look_changed():
+    api, run, attributes = loaded_versions()
+    attributes["schema"] += ", note string"
+    api.rows.append({"id": 3, "at": 2, "version": 1})
+    assert [row["id"] for row in run.start().drain()] == [3]
+    assert run.stop().start().drain() == []
+
+
 @pytest.mark.parametrize(
     "stored", [{"at": 2}, {"at": 2, "keys at at": {"columns": ["other"], "seen": [["1"]]}}]
 )
