@@ -161,7 +161,8 @@ def _translate_replacement(
             f"{difference}, and an overwrite keeps the table's definition",
             f"To keep it, cast the frame to ({show_columns(found.columns)}), put any new columns"
             f" last, and write it with {_show_calls(found)}. To replace it, first run DROP TABLE"
-            f" {table.name}, unless the frame reads that table.",
+            f" {table.name}, unless the frame reads that table. That deletes the rows of a managed"
+            " table at once, before the new ones exist.",
         )
     added = wanted.data_columns[len(found.data_columns) :]
     partitions = found.columns[len(found.data_columns) :]
