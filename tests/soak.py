@@ -40,6 +40,8 @@ DEMOS = {
 # Rough times, which order the parts. Each marker of a test multiplies its time by a factor.
 PLAIN_TEST_S = 0.05
 FACTORS = {"soak": 30, "hypothesis": 100, "spark": 15, "kill": 5, "slow": 4, "server": 3}
+# A long search visits millions of states, which no marker shows.
+SEARCH_FACTOR = 10
 # What a part pays once for a fixture.
 START_S = {
     "spark": 12, "kafka": 15, "hdfs": 15, "rabbitmq": 10, "yarn": 60, "spark_cluster": 30,
@@ -55,7 +57,10 @@ def _estimate_s(tests, *, many_examples=False):
     total_s = sum(START_S.get(name, 0) for name in fixtures)
     for test in tests:
         markers = set(test.markers) - (set() if many_examples else {"hypothesis"})
-        total_s += PLAIN_TEST_S * math.prod(FACTORS.get(marker, 1) for marker in markers)
+        factor = math.prod(FACTORS.get(marker, 1) for marker in markers)
+        if test.nodeid.startswith("tests/windowed/search/"):
+            factor *= SEARCH_FACTOR
+        total_s += PLAIN_TEST_S * factor
     return total_s
 
 
