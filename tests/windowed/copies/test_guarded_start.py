@@ -9,7 +9,7 @@ import pytest
 
 from connectors import FileInput, TableInput
 from jdbc_sink import JdbcSink
-from tests.windowed.copies.worlds import Table, Whole, Words, World, sql
+from tests.windowed.copies.worlds import Table, Whole, Words, World, sql, start_over, without_header
 from windowed import Pipeline, Protection, WindowLog, overwrite
 from windowed.errors import (
     LogServesOther,
@@ -123,12 +123,13 @@ def test_deleted_rows_are_loaded_again_once_and_no_other_row_goes():
         assert ids() == [1, 9]
 
 
-def test_a_moved_job_goes_on_where_it_was(monkeypatch):
+def test_a_moved_job_goes_on_where_it_was_and_says_so(monkeypatch, capsys):
     run(files())
     move_project(monkeypatch)
     Path("in/b.csv").write_text("id\n2\n")
     run(files())
     assert ids() == [1, 2]
+    assert "job: it has moved" in capsys.readouterr().err
 
 
 # ----------------------------------------------------------------------------
@@ -143,6 +144,7 @@ def test_only_a_take_over_loads_unchanged_files_again(reads_files, protection, i
     def load():
         return run(files("all") if reads_files else whole(), protection, **REPLACE)
 
+    sql("CREATE TABLE t (id BIGINT)")
     assert load().window_ids == range(1, 2)
     first_log = log_id()
     load()
@@ -298,6 +300,17 @@ def test_a_start_over_gives_up_its_claim_only_on_an_empty_target(has_new_row):
     job.start_over(apply=True)
     assert claims[-1].is_emptied != has_new_row
     assert claims[-1].accepted == (() if has_new_row else ("old/1",))
+
+
+def test_a_start_over_with_an_unusable_log_tries_its_reload_on_the_cleared_target():
+    class Outdated(claimed_table([None])):
+        def preflight(self, findings, window, rows):
+            if not self._open().starts_over:
+                findings.add("error", "The stored rows have other columns.")
+
+    world = World(names="a", table=Outdated).add("one").run()
+    start_over(without_header(world))
+    world.has()
 
 
 @pytest.mark.parametrize("was_deleted", [False, True])

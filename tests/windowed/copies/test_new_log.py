@@ -1,10 +1,13 @@
 """What the steps towards a new log leave behind, and what they refuse to touch."""
 
+import json
+import shutil
 from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 
+from file_sink import FileSink
 from tests.windowed.copies.worlds import (
     UNFIT,
     Table,
@@ -15,9 +18,10 @@ from tests.windowed.copies.worlds import (
     failed_after_pinning,
     loaded,
     start_over,
+    without_header,
 )
 from tests.windowed.made import SCHEMA
-from windowed import Fenced, SinkIdentity, TargetState, WindowLog
+from windowed import Fenced, Pipeline, SinkIdentity, TargetState, WindowLog
 from windowed.errors import CannotStartOver
 from windowed.recovery.fences import HOLDS_NOTHING, STARTS_OVER, fence_entry, fence_purpose
 from windowed.testing import Crash, StorageState
@@ -55,13 +59,6 @@ def opened_log(world):
     log.open("job", "run")
     log.scan()
     return log
-
-
-def without_header(world):
-    headers = world.log.within("headers")
-    for name in headers.list():
-        headers.delete(name)
-    return world
 
 
 def ledgers(world):
@@ -138,17 +135,16 @@ def test_a_start_completes_a_new_log_that_has_only_its_header(first, fenced):
 
 
 def test_a_second_copy_that_cannot_be_written_stops_a_start_over_before_it_fences():
-    class ReadOnly(MemoryStorage):
-        create = raising(OUTAGE)
+    def read_only(storage):
+        within = storage.within
+        storage.create = raising(OUTAGE)
+        storage.within = lambda name: read_only(within(name))
+        return storage
 
-        def within(self, name):
-            folder = super().within(name)
-            folder.create = self.create
-            return folder
-
-    world = loaded()
-    with pytest.raises(KitError):
-        start_over(replace(world, log=MirroredStorage(world.log, ReadOnly().within("copy"))))
+    second_copy = read_only(MemoryStorage().within("copy"))
+    world = World(log=MemoryStorage().within("log")).add("one").run()
+    with pytest.raises(KitError, match="it is away"):
+        start_over(replace(world, log=MirroredStorage(world.log, second_copy)))
     assert [fence_purpose(entry) for entry in ledgers(world)] == [None, None]
 
 
@@ -195,8 +191,8 @@ def test_a_corrected_job_changes_nothing_if_another_driver_logs_a_window_meanwhi
     before = ledgers(world)
     job = world.job()
     before_first_call(job.inputs["lines"], "cannot_repeat", log_a_window)
-    with pytest.raises(Fenced), job.open(None):
-        pass
+    with pytest.raises(Fenced):
+        job.run(progress=False)
     assert ledgers(world) == before
 
 
@@ -222,16 +218,28 @@ class Folder(Table):
             raise UNFIT
         super().adopt(before, after)
 
-    def preflight(self, findings, window, rows):
-        if self.rows and not self._open().starts_over:
-            raise UNFIT
+
+def folder_job(world, folder, file_format, schema=SCHEMA):
+    inputs = {"lines": world.kind(world.source, schema=schema)}
+    sinks = {"out": FileSink(folder / "out", format=file_format)}
+    return Pipeline("job", inputs=inputs, sinks=sinks, log=WindowLog(world.log))
+
+
+def published(folder):
+    return sorted(folder.glob("out/window_id=*/[!_.]*"))
 
 
 @pytest.mark.parametrize("has_header", [True, False])
-def test_a_start_over_treats_a_target_as_it_will_be_once_it_is_cleared(has_header):
-    world = replace(loaded() if has_header else without_header(loaded()), table=Folder)
-    world.job("other").start_over(apply=True)
-    world.run("other").has("one", "two", "three")
+def test_a_start_over_lets_a_folder_take_other_types_and_another_format(tmp_path, has_header):
+    world = World().add("one")
+    folder_job(world, tmp_path, "parquet").run(progress=False)
+    if not has_header:
+        without_header(world)
+    world.source = [[("two", ["a list"])]]
+    job = folder_job(world, tmp_path, "json", "word string, count array<string>")
+    job.start_over(apply=True)
+    job.run(progress=False)
+    assert [json.loads(file.read_text())["word"] for file in published(tmp_path)] == ["two"]
 
 
 def test_a_full_load_that_a_target_refuses_leaves_the_earlier_job_intact():
@@ -304,6 +312,15 @@ def test_no_row_is_deleted_unless_all_that_was_removed_is_known_to_be_back(troub
     with pytest.raises(CannotStartOver, match="it removes what it reads"):
         job.start_over(apply=True)
     world.has("one", "two")
+
+
+def test_a_start_over_does_not_report_missing_files_that_it_would_delete(tmp_path, capsys):
+    world = World(Restored).add("one").add("two")
+    folder_job(world, tmp_path, "csv").run(progress=False)
+    shutil.rmtree(published(tmp_path)[-1].parent)
+    capsys.readouterr()
+    folder_job(world, tmp_path, "csv").start_over()
+    assert capsys.readouterr().err == ""
 
 
 def test_a_queue_does_not_complete_the_start_over_of_an_earlier_input():

@@ -123,3 +123,10 @@ def failed_after_pinning():
 def sql(statement, file="out.db"):
     with closing(sqlite3.connect(file, isolation_level=None)) as database:
         return database.execute(statement).fetchall()
+
+
+def without_header(world):
+    headers = world.log.within("headers")
+    for name in headers.list():
+        headers.delete(name)
+    return world
