@@ -62,9 +62,9 @@ def test_the_advice_for_a_slow_source_works(server_url, user, tmp_path):
     assert ask(server_url, "SELECT count(*) FROM copied") == [(1,)]
 
 
+# MariaDB closes such a connection without a reason.
+@pytest.mark.parametrize("server_url", ["postgresql"], indirect=True)
 def test_the_advice_for_a_slow_transaction_works(server_url, user, tmp_path):
-    if not server_url.startswith("postgres"):
-        pytest.skip("MariaDB closes such a connection without a reason.")
     ask(server_url, f"ALTER ROLE {user.name} SET idle_in_transaction_session_timeout = '1s'")
 
     def write(connection, *_):
