@@ -1,6 +1,7 @@
 """What the runs of a batch job replace, keep and refuse."""
 
 import os
+import shutil
 import stat
 from contextlib import suppress
 from pathlib import Path
@@ -138,6 +139,16 @@ def test_a_file_that_arrives_during_the_exchange_and_permissions_are_kept(out):
     out.write(2, ("a", 2), mode=WHOLE, moment=pause)
     assert out.files()["_new/note"] == b"late"
     assert stat.S_IMODE(os.stat(out.path).st_mode) == 0o750
+
+
+def test_a_file_that_is_deleted_with_its_folder_after_it_was_linked_stays_deleted(out):
+    """It would otherwise come back, in a folder with the default permissions."""
+    out.write(1, ("a", 1), mode=WHOLE)
+    out.put("_private/note", b"secret")
+    pause = Pause("like ", lambda: shutil.rmtree(f"{out.path}/_private"))
+    out.write(2, ("a", 2), mode=WHOLE, moment=pause)
+    assert "_private/note" not in out.files()
+    assert out.rows() == [("a", 2)]
 
 
 def test_a_path_that_is_a_partition_leaves_its_table_readable(tmp_path):

@@ -64,6 +64,22 @@ def test_a_run_joins_files_whenever_there_are_many(
     assert Counter(rows_by_pyarrow(bench.path)) == rows(31)
 
 
+@pytest.mark.parametrize("empty_windows", [0, 3])
+def test_a_roll_up_is_not_put_off_by_looking_too_early(
+    tmp_path: Path, threads: list[threading.Thread], empty_windows: int
+) -> None:
+    """The run looks after its first window, and again after five more windows with files."""
+    bench = Bench(tmp_path / "out", rollup=5)
+    publish(bench, range(1, 2), threads)
+    for _ in range(empty_windows):
+        bench.publish(words())
+    publish(bench, range(2, 7), threads)
+    assert len(bench.published()) == 6
+    bench.sink.committed(6 + empty_windows)
+    assert len(bench.published()) == 1
+    assert Counter(rows_by_pyarrow(bench.path)) == rows(6)
+
+
 def test_what_runs_before_have_left_is_joined_at_once(
     tmp_path: Path, threads: list[threading.Thread]
 ) -> None:
