@@ -108,10 +108,10 @@ class FileInput(
             spans folders. Case matters: "*.{csv,CSV}" matches both spellings. Once the input has
             begun to read a file, it follows that file under any name. Default: all files.
         max_bytes_per_window: The most uncompressed bytes that a window reads, unless one record,
-            or one file that must be read whole, is larger. Default: 64 MiB, and on a cluster that
-            much for each task slot.
-        max_files_per_window: The most files that a window reads. Default: 1000, and on a cluster
-            up to 10,000. If you set either limit, neither grows with the cluster.
+            or one file that must be read whole, is larger. Default: 64 MiB. On a cluster it is that
+            much for each task slot, and 256 MiB for lines on a local Spark session.
+        max_files_per_window: The most files that a window reads. Default: 1000, which grows in the
+            same way, up to 10,000. If you set either limit, neither grows.
         quiet_s: Seconds without a write before an unterminated last line or a whole file is read,
             or `on_committed` removes a file. It does not apply in a bucket. With 0, a local file is
             read even while a writer has it open. Default: 2.

@@ -1,7 +1,7 @@
 """Decides how wide a window may be, so that a backlog gives every slot of a cluster work.
 
 An input asks only if the user has set no limit. The answer shapes new plans alone, so a replay is
-the same on any cluster. A local session divides a usual window among its cores instead.
+the same on any cluster. Without a cluster, only an input that says so gains from wider windows.
 """
 
 from __future__ import annotations
@@ -39,7 +39,9 @@ _PAYS_BELOW = 1.5
 # Spark reports this setting as its slots, and users often set it far higher.
 _PARALLELISM = "spark.default.parallelism"
 _CLAIMED_SLOTS_MAX = 32
-# The values of `Window.width`. A log of an earlier version has neither.
+# The values of `Window.width`. The oldest logs have none. WIDE allows wide windows only on a
+# cluster, because the users of such logs were promised that local windows never grow.
+WIDE_ANYWHERE = "anywhere"
 WIDE = "wide"
 TOLD = "told"
 # With one of these, the slots that a session has now say little about those that it can get.
@@ -81,18 +83,30 @@ class Width:
         """Return the limits of an input's next plan. This is `InputContext.widen`."""
         self._limits.pop(name, None)
         self._widened_from.pop(name, None)
-        if self._components.wide_windows is False or not is_cluster(self._spark):
+        if self._components.wide_windows is False:
+            return usual
+        is_on_cluster = is_cluster(self._spark)
+        if not (is_on_cluster or widest.suits_one_machine):
             return usual
         size_bytes = min([widest.size_bytes, *self._bounds_for_each_input()])
         if size_bytes <= usual.size_bytes:
             return usual
         widest = WindowLimits(size_bytes, widest.count)
-        self._planned_slots = self._count_slots() if self._is_allowed() else 1
+        if is_on_cluster:
+            limits = self._limits_on_cluster(name, usual, widest)
+        else:
+            limits = widest if self._is_allowed_on_one_machine() else usual
+        if limits != usual:
+            self._widened_from[name] = usual
+        return limits
+
+    def _limits_on_cluster(
+        self, name: str, usual: WindowLimits, widest: WindowLimits
+    ) -> WindowLimits:
+        self._planned_slots = self._count_slots() if self._is_allowed_on_cluster() else 1
         limits = _limits_for(self._planned_slots, usual, widest)
         if limits != widest:
             self._limits[name] = limits
-        if limits != usual:
-            self._widened_from[name] = usual
         return limits
 
     def complete_plans(self, plans: Mapping[str, Plan]) -> dict[str, Plan]:
@@ -106,7 +120,7 @@ class Width:
 
     def _tell_how_to_widen(self, plans: Mapping[str, Plan]) -> None:
         """Tell an earlier version's log how to widen it, at its first backlog on a cluster."""
-        if self._is_allowed() or self.mark == TOLD or not self._has_backlog(plans):
+        if self._is_allowed_on_cluster() or self.mark == TOLD or not self._has_backlog(plans):
             return
         self.mark = TOLD
         tell(
@@ -135,8 +149,11 @@ class Width:
         self._last_window = 0, math.inf
         self._grown_slots = 1
 
-    def _is_allowed(self) -> bool:
-        return bool(self._components.wide_windows) or self.mark == WIDE
+    def _is_allowed_on_cluster(self) -> bool:
+        return self._is_allowed_on_one_machine() or self.mark == WIDE
+
+    def _is_allowed_on_one_machine(self) -> bool:
+        return bool(self._components.wide_windows) or self.mark == WIDE_ANYWHERE
 
     def _count_slots(self) -> int:
         slots = count_slots(self._spark)
@@ -176,7 +193,7 @@ def stored_mark(facts: Facts) -> str:
     if facts.log.window is not None:
         return facts.log.window.width
     # A header with positions replaces a lost log, which may have been an earlier version's.
-    return "" if facts.header.positions else WIDE
+    return "" if facts.header.positions else WIDE_ANYWHERE
 
 
 def _widest_bytes(sink: Sink) -> int | None:

@@ -302,7 +302,8 @@ class InputContext:
         lacks: The special values, such as infinity, that must not be in the input's frames.
         widen: `widen(usual, widest)` returns the limits for the next plan, between the input's
             defaults and the most that it can handle. Call it once in each `plan`, unless the user
-            has set a limit. On a cluster, the answer gives every slot work.
+            has set a limit. On a cluster, the answer gives every slot work. Elsewhere it is
+            `usual`, unless `widest.suits_one_machine`.
     """
 
     spark: SparkSession | None

@@ -1,9 +1,9 @@
-"""The limits of a window. windowed/engine/width.py widens them on a cluster."""
+"""The limits of a window. windowed/engine/width.py widens them during a backlog."""
 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from windowed_base.arguments import known_arguments
 from windowed_base.model.values import Plan
@@ -22,10 +22,12 @@ class WindowLimits:
     Attributes:
         size_bytes: The limit of `Plan.bytes`.
         count: The limit of `Plan.records`, or of the parts if the input does not count records.
+        suits_one_machine: For an input's widest limits, True if they also pay without a cluster.
     """
 
     size_bytes: int
     count: int
+    suits_one_machine: bool = field(default=False, kw_only=True)
 
     def share_used_by(self, plan: Plan) -> float:
         """Return the plan's size as a multiple of the limit that it comes nearest to."""

@@ -45,7 +45,7 @@ class Window:
     transform. `previous` is the digest of the record before it (the first one's: of the header),
     `digest` that of its own stored bytes. `skips` are the permissions recorded beside it.
     `locations` says where the sinks' targets were, as far as that is known.
-    `width` is "wide" if the log's windows may be as wide as a cluster.
+    `width` is "wide" if the log's windows may grow on a cluster, or "anywhere" if also without one.
     `read_until` is set if a state holds its expiry: earlier windows have all data that arrived
     before this time, and keys expire by it.
     `idle_windows` is set only for one table of a template: it got no commit in so many windows

@@ -50,6 +50,11 @@ if TYPE_CHECKING:
 
     from windowed_base.contracts import InputContext
 
+# On a local session, a window of lines may be this many times the usual size. That saves the fixed
+# costs of Spark's jobs, and takes no more memory, because lines stream into a temporary copy. The
+# driver decodes other formats as a whole.
+_LOCAL_LINES_FACTOR = 4
+
 logger = logging.getLogger("connectors.files.input")
 
 
@@ -223,8 +228,18 @@ class WindowPlanner:
         usual = self._settings.limits
         if self._context is None or not self._settings.has_default_limits:
             return usual
-        has_tasks = self._surveyor is not None and not self._surveyor.has_given_up
-        return self._context.widen(usual, WIDEST_LIMITS if has_tasks else usual)
+        return self._context.widen(usual, self._widest_limits(usual))
+
+    def _widest_limits(self, usual: WindowLimits) -> WindowLimits:
+        if self._surveyor is not None:
+            return usual if self._surveyor.has_given_up else WIDEST_LIMITS
+        if self._settings.format.name != "lines" or not self._can_use_tasks():
+            return usual
+        return WindowLimits(
+            size_bytes=_LOCAL_LINES_FACTOR * usual.size_bytes,
+            count=_LOCAL_LINES_FACTOR * usual.count,
+            suits_one_machine=True,
+        )
 
     def _plan_new_bytes(self, bounds: Bounds) -> Plan:
         limits = self._choose_limits()

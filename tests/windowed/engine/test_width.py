@@ -205,3 +205,29 @@ def test_a_partitioned_folder_bounds_its_number_of_files(cluster, tmp_path, monk
     job(Backlog(448), sink, transform=file_for_each_32_mib).run(None, progress=False)
     folders = sorted((tmp_path / "out").glob("window_id=*"))
     assert [len(list(folder.rglob("part-*"))) for folder in folders] == [2, 6, 6]
+
+
+# What the newest window of a log says, by the version that began the log.
+MARKS = {"0.4.0": "", "0.6.0": "wide", "this one": None}
+
+
+@pytest.mark.parametrize("is_cluster", [False, True])
+@pytest.mark.parametrize("suits_one_machine", [False, True])
+@pytest.mark.parametrize("wide_windows", [None, False, True])
+@pytest.mark.parametrize("begun_by", MARKS)
+def test_windows_grow_only_where_the_log_or_the_user_allows_it(
+    cluster, monkeypatch, begun_by, wide_windows, suits_one_machine, is_cluster
+):
+    monkeypatch.setattr(width, "is_cluster", lambda _: is_cluster)
+    source, sink, log = Backlog(1), WideSink(200), WindowLog.in_memory()
+    source.widest = WindowLimits(256 * MIB, 10**6, suits_one_machine=suits_one_machine)
+    with monkeypatch.context() as earlier_version:
+        if MARKS[begun_by] is not None:
+            earlier_version.setattr(width, "stored_mark", lambda _: MARKS[begun_by])
+        sizes(job(source, sink, log))
+    source.total += 250
+    allowing_versions = ["0.6.0", "this one"] if is_cluster else ["this one"]
+    is_allowed = begun_by in allowing_versions if wide_windows is None else wide_windows
+    grows = is_allowed and (is_cluster or suits_one_machine)
+    expected = [1, 200, 50] if grows else [1, 64, 64, 64, 58]
+    assert sizes(job(source, sink, log, wide_windows=wide_windows)) == expected
