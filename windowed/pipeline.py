@@ -23,7 +23,7 @@ from windowed.checks.dry_run import DryRun
 from windowed.engine import lifecycle
 from windowed.engine.add_ons import Monitor, Starter
 from windowed.engine.background import start_in_place_of_earlier
-from windowed.engine.idle_runs import IdlePlanner, can_skip_spark
+from windowed.engine.idle_runs import IdlePlanner, Work, look_for_work
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
 from windowed.engine.planning import Planner
@@ -138,9 +138,9 @@ def _import_name(module: object) -> str | None:
 # Read-only access
 
 
-def is_idle(pipeline: Pipeline, until: Until) -> bool:
-    """Tell whether a run has nothing to do, so that the kit need not start Spark for it."""
-    return until == drained() and can_skip_spark(pipeline.parts, _build_starter())
+def find_work(pipeline: Pipeline, until: Until) -> Work:
+    """Tell how much a run has to do, before the kit starts Spark for it."""
+    return look_for_work(pipeline.parts, _build_starter()) if until == drained() else Work.MUCH
 
 
 @contextmanager
@@ -305,9 +305,9 @@ class Pipeline:
             sink commits, so that all sinks and the state agree. Default: True.
         protection: `Protection()` stops the run before it overwrites rows that may not come back,
             as `windowed copy` does. Default: none, so `overwrite()` replaces any named target.
-        wide_windows: Whether a backlog's windows grow with the cluster, for inputs without a limit
-            of your own. Default: True, except for a log that predates this argument or that
-            replaces a lost log.
+        wide_windows: Whether the windows of a backlog grow, for inputs without a limit of your own.
+            They do so on a cluster, and for lines on a local Spark session. Default: True, except
+            for a log that was begun before windows grew in that place, or that replaces a lost log.
 
     Raises:
         BadArgument: An argument is invalid, the transform's parameters do not match the inputs,
@@ -492,7 +492,8 @@ class Pipeline:
         validation.check_may_run(self.name)
         arguments.check()
         until = arguments.until or drained()
-        if arguments.spark == "auto" and self._starts_spark() and is_idle(self, until):
+        would_start_spark = arguments.spark == "auto" and self._starts_spark()
+        if would_start_spark and find_work(self, until) is Work.NOTHING:
             spark = None
             until = NOTHING_NEW
         else:

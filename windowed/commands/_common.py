@@ -245,7 +245,9 @@ def _only_pipeline(locator: str, module: ModuleType) -> Pipeline:
     return next(iter(names))
 
 
-def session_for(pipeline: Pipeline, choice: bool | None) -> SparkSession | None:
+def session_for(
+    pipeline: Pipeline, choice: bool | None, *, short_lived: bool = False
+) -> SparkSession | None:
     """Return the session that the job's file has started, a new one, or None for Arrow tables."""
     if not uses_spark(pipeline, choice):
         return None
@@ -255,7 +257,7 @@ def session_for(pipeline: Pipeline, choice: bool | None) -> SparkSession | None:
     for name, module in list(sys.modules.items()):
         if name.startswith(LOCATED):
             cloudpickle.register_pickle_by_value(module)  # type: ignore[no-untyped-call]
-    return pipeline_session(pipeline.name)
+    return pipeline_session(pipeline.name, short_lived)
 
 
 def uses_spark(pipeline: Pipeline, choice: bool | None) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -25,12 +26,17 @@ from windowed.commands._service import (
     parse_interval,
     watching,
 )
+from windowed.commands._small_runs import SmallRuns
 from windowed.engine import run as engine
+from windowed.engine.idle_runs import Work
 from windowed.own_process import resume_collections
-from windowed.pipeline import Pipeline, is_idle
+from windowed.pipeline import Pipeline, find_work
 from windowed.progress import Summary, command_reporter, count_text
 from windowed_base.messages.errors import KitError, KitWarning, tell
 from windowed_base.messages.redaction import in_message
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
 
 
 def run(
@@ -55,15 +61,7 @@ def run(
             watch.name_job(place_of(found.log, found.name, pipeline))
             if every and not follow:
                 tell("With --every, the job keeps running until it is stopped, as with --follow.")
-            until = engine.forever() if follows else engine.drained()
-            # A subclass with a `run` of its own may use the session there.
-            has_own_run = type(found).run is not Pipeline.run
-            if uses_spark(found, spark) and not has_own_run and is_idle(found, until):
-                session = None
-                until = engine.NOTHING_NEW
-            else:
-                session = session_for(found, spark)
-            with _printing_traceback():
+            with _fitted_to_work(found, spark, follows) as (session, until), _printing_traceback():
                 summary = found.run(
                     session,
                     until=until,
@@ -76,6 +74,27 @@ def run(
                     progress=False,
                 )
         report(summary, follows=follows)
+
+
+@contextmanager
+def _fitted_to_work(
+    pipeline: Pipeline, choice: bool | None, follows: bool
+) -> Iterator[tuple[SparkSession | None, engine.Until]]:
+    """Yield the session and the end for the run in the block."""
+    until = engine.forever() if follows else engine.drained()
+    # A subclass with a `run` of its own may use the session there.
+    has_own_run = type(pipeline).run is not Pipeline.run
+    may_look = uses_spark(pipeline, choice) and not has_own_run
+    work = find_work(pipeline, until) if may_look else Work.MUCH
+    if work is Work.NOTHING:
+        yield None, engine.NOTHING_NEW
+    elif work is Work.LITTLE:
+        small_runs = SmallRuns(pipeline)
+        session = session_for(pipeline, choice, short_lived=not small_runs.was_last_slow())
+        with small_runs.timing():
+            yield session, until
+    else:
+        yield session_for(pipeline, choice), until
 
 
 @contextmanager

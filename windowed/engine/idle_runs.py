@@ -1,4 +1,4 @@
-"""Decides whether a run can do without starting Spark, because it has nothing to do.
+"""Finds out how much a run has to do before Spark starts. Without work, Spark need not start.
 
 A silent look, which changes nothing, comes before the run. If it finds work or is in any doubt,
 Spark starts and an ordinary run follows. Otherwise the run has no session and logs no window. It
@@ -8,15 +8,17 @@ still recovers, publishes, releases and purges, and it gives the usual warnings.
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from enum import Enum, auto
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from windowed.engine import lifecycle
 from windowed.engine.add_ons import Monitor, Starter
-from windowed.engine.planning import Planner
+from windowed.engine.planning import Planner, read_bounds
 from windowed.engine.timing import Timing
 from windowed.model.components import close_quietly, error_name
 from windowed.recovery.table import consult_table
@@ -30,25 +32,38 @@ from windowlog.storage.mirrored import pair_of
 if TYPE_CHECKING:
     from windowed.model.components import Components
     from windowed.recovery.facts import Facts
-    from windowed_base.model.values import Bounds, Plan
+    from windowed_base.model.values import Bounds, Lag, Plan
     from windowlog.recordings import LogRecorder
 
 logger = logging.getLogger(__name__)
 
 # The look leaves all waiting to the run, which tells the user what it waits for.
 _SILENCE_TIMEOUT_S = 5.0
+# On two cores, a word count is faster in a short-lived JVM up to about five times this much input.
+# The margin is for costlier transforms, and for compressed files, which count as on disk.
+LITTLE_BYTES_MAX = 8 * 2**20
+# This stands in where an input counts only records, as a topic does.
+_RECORD_BYTES = 200
 
 
-def can_skip_spark(components: Components, starter: Starter) -> bool:
-    """Tell whether a run until `drained()` would start Spark only to find nothing new."""
+class Work(Enum):
+    """How much a run has to do. In any doubt, it is MUCH."""
+
+    NOTHING = auto()
+    LITTLE = auto()
+    MUCH = auto()
+
+
+def look_for_work(components: Components, starter: Starter) -> Work:
+    """Tell how much a run until `drained()` would find to do."""
     if is_spark_running() or not _may_look(components):
-        return False
+        return Work.MUCH
     try:
         with _looking(components):
-            return _finds_nothing(components, starter)
+            return _measure_work(components, starter)
     except Exception as error:  # noqa: BLE001 (the run meets it again, and reports it)
         logger.debug("%s: starting Spark after %s", components.pipeline, error_name(error))
-        return False
+        return Work.MUCH
 
 
 def _may_look(components: Components) -> bool:
@@ -63,14 +78,36 @@ def _may_look(components: Components) -> bool:
     )
 
 
-def _finds_nothing(components: Components, starter: Starter) -> bool:
+def _measure_work(components: Components, starter: Starter) -> Work:
     facts = lifecycle.open_and_read(components, str(uuid4()), observes=True)
-    if not _is_settled(facts):
-        return False
+    if _needs_recovery(facts):
+        return Work.MUCH
     lifecycle.open_inputs(components, None, read_only=True)
+    bounds = read_bounds(components, None)
+    if _is_settled(facts) and _finds_nothing(components, starter, facts, bounds):
+        return Work.NOTHING
+    positions = facts.positions()
+    unread_bytes = sum(
+        _size_bytes(source.lag_behind(positions.get(name), bounds[name]))
+        for name, source in components.inputs.items()
+    )
+    return Work.LITTLE if unread_bytes <= LITTLE_BYTES_MAX else Work.MUCH
+
+
+def _size_bytes(lag: Lag | None) -> float:
+    """Return the size of the unread data, which is infinite if the input does not know it."""
+    if lag is not None and lag.bytes is not None:
+        return lag.bytes
+    if lag is not None and lag.records is not None:
+        return lag.records * _RECORD_BYTES
+    return math.inf
+
+
+def _finds_nothing(
+    components: Components, starter: Starter, facts: Facts, bounds: Mapping[str, Bounds]
+) -> bool:
     planner = IdlePlanner(components, None, Timing(), Monitor(Waits()))
     planner.start(facts, components.log.recorder())
-    bounds = planner.bounds()
     planner.plan(lambda: bounds, create_ledgers=lambda: None)
     if planner.has_found_data or planner.awaits_input or planner.waiting(bounds):
         return False
@@ -79,10 +116,14 @@ def _finds_nothing(components: Components, starter: Starter) -> bool:
     return facts_at_start == facts
 
 
+def _needs_recovery(facts: Facts) -> bool:
+    answer = consult_table(facts)
+    return bool(answer.refused or answer.replay)
+
+
 def _is_settled(facts: Facts) -> bool:
     """Tell whether the log has a window, all sinks hold it, and no refusal applies."""
-    answer = consult_table(facts)
-    return facts.log.window is not None and not answer.refused and not answer.replay
+    return facts.log.window is not None and not _needs_recovery(facts)
 
 
 @contextmanager

@@ -151,7 +151,7 @@ def find_archive() -> ClassArchive | None:
     if java is None or home is None or os.environ.get("WINDOWED_CLASS_ARCHIVE") == "off":
         return None
     with suppress(OSError, RuntimeError):
-        cache = Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser().absolute()
+        cache = cache_folder()
         conf = conf_folder()
         # Java refuses an archive if a folder with files precedes the jars on the class path.
         # It also reads a colon as the separator of two archives.
@@ -161,8 +161,14 @@ def find_archive() -> ClassArchive | None:
         # The jars' names have Spark's version, and each Java version is another file.
         facts = [(str(path), path.stat().st_size, path.stat().st_mtime_ns) for path in files]
         key = hashlib.sha256(repr((facts, conf.exists() and str(conf))).encode()).hexdigest()[:16]
-        return ClassArchive(cache / "windowed-connectors" / "classes", key, home)
+        return ClassArchive(cache / "classes", key, home)
     return None
+
+
+def cache_folder() -> Path:
+    """Return the kit's cache, which need not exist. Raise RuntimeError if the user has no home."""
+    base = Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser()
+    return base.absolute() / "windowed-connectors"
 
 
 def spark_home() -> Path | None:

@@ -36,9 +36,12 @@ _USER_VARIABLES = (
     "SPARK_API_MODE",
     "SPARK_CONNECT_MODE",
 )
+_USER_FILES = ("spark-defaults.conf", "spark-env.sh", "java-opts")
 # These two are searched in the text of the user's configuration.
 _CLUSTER = re.compile(r"""(?:--master|spark\.master|\bMASTER)[\s=:"']+(?!local(?!-))\w""")
 _CONNECT = re.compile(r"(?i)--remote|spark\.remote|api.mode[\s=:]+connect|CONNECT_MODE=1")
+# An option that tunes Java, or a file of options, which may have one.
+_TUNES_JAVA = re.compile(r"""-XX:|-Xint|-Xcomp|(?:^|[\s="'])@""")
 # These two match settings: those that a running JVM has fixed, and those that spark-submit decides.
 _OF_THE_JVM = re.compile(r"spark\.(driver\.(memory$|extra|defaultJava)|jars)")
 _OF_THE_DEPLOYMENT = re.compile(
@@ -107,12 +110,21 @@ def local_session(
     return session
 
 
-def pipeline_session(name: str) -> SparkSession:
-    """Return `local_session()`. A new local JVM also gets fewer shuffle partitions by default."""
+def pipeline_session(name: str, short_lived: bool = False) -> SparkSession:
+    """Return `local_session()`. A new local JVM also gets fewer shuffle partitions by default.
+
+    Here `short_lived` is the kit's own choice, so it gives way if the user has tuned Java at all.
+    """
     partitions = min(_PARTITIONS_PER_CORE * (os.cpu_count() or 1), _SPARKS_PARTITIONS)
     with _STARTING:
-        session, _ = _open({}, name, short_lived=False, partitions=partitions)
+        session, _ = _open({}, name, short_lived and not _may_be_tuned(), partitions)
     return session
+
+
+def _may_be_tuned() -> bool:
+    # The script can take options from other files, and Java refuses to start with two collectors.
+    has_script = os.path.exists(conf_folder() / "spark-env.sh")
+    return has_script or _TUNES_JAVA.search(_user_configuration({})) is not None
 
 
 def open_session_for_yarn(name: str) -> None:
@@ -243,7 +255,7 @@ def _user_configuration(given: Mapping[str, str]) -> str:
     lines = [f"{key}={value}" for key, value in given.items()]
     lines += [f"{name}={os.environ[name]}" for name in _USER_VARIABLES if name in os.environ]
     named = re.findall(r"""--properties-file[\s=]+["']?([^\s"']+)""", "\n".join(lines))
-    for path in (conf_folder() / "spark-defaults.conf", conf_folder() / "spark-env.sh", *named):
+    for path in (*(conf_folder() / name for name in _USER_FILES), *named):
         with suppress(OSError):
             lines += Path(path).read_text(errors="replace").splitlines()
     return "\n".join(line for line in lines if not line.lstrip().startswith("#"))

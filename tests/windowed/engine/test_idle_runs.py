@@ -107,7 +107,7 @@ def starts(monkeypatch, tmp_path):
     """Record each start of Spark. The run then gets no session, and works on Arrow tables."""
     names = []
     monkeypatch.setattr(pipelines, "pipeline_session", names.append)
-    monkeypatch.setattr(_common, "pipeline_session", names.append)
+    monkeypatch.setattr(_common, "pipeline_session", lambda name, _: names.append(name))
     monkeypatch.setattr(idle_runs, "is_spark_running", lambda: False)
     monkeypatch.chdir(tmp_path)
     return names
@@ -207,11 +207,11 @@ def test_a_run_that_waits_for_data_starts_spark_at_once(starts):
 
 def after_the_look(monkeypatch, change):
     def look(*arguments):
-        answer = idle_runs.can_skip_spark(*arguments)
+        answer = idle_runs.look_for_work(*arguments)
         change()
         return answer
 
-    monkeypatch.setattr(pipelines, "can_skip_spark", look)
+    monkeypatch.setattr(pipelines, "look_for_work", look)
 
 
 def test_a_file_that_arrives_after_the_look_is_left_to_the_next_run(starts, monkeypatch):

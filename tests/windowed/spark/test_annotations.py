@@ -54,7 +54,7 @@ class SparkStarted(Exception):
 
 @pytest.fixture
 def without_spark(monkeypatch):
-    def refuse(name):
+    def refuse(*_):
         raise SparkStarted
 
     monkeypatch.setattr("windowed.pipeline.pipeline_session", refuse)

@@ -161,6 +161,32 @@ def test_a_pipelines_session_keeps_the_users_shuffle_partitions(
     assert "shuffle" not in started.get("SPARK_SUBMIT_OPTS", "")
 
 
+@pytest.mark.parametrize(
+    ("option", "is_tuned"),
+    [("-Downer=a@b", False), ("-XX:MaxGCPauseMillis=50", True), ("-Xint", True), ("@more", True)],
+)
+@pytest.mark.parametrize(
+    "place", ["JDK_JAVA_OPTIONS", "SPARK_SUBMIT_OPTS", "spark-defaults.conf", "java-opts"]
+)
+def test_the_kits_choice_of_a_short_life_gives_way_to_any_tuning(
+    start, monkeypatch, tmp_path, place, option, is_tuned
+):
+    monkeypatch.setenv("SPARK_CONF_DIR", str(tmp_path))
+    if place.isupper():
+        monkeypatch.setenv(place, option)
+    else:
+        key = "spark.driver.extraJavaOptions " if place.endswith(".conf") else ""
+        (tmp_path / place).write_text(key + option)
+    java = pipeline_session("p", short_lived=True)["SPARK_SUBMIT_OPTS"]
+    assert ["TieredStop" in java, "SerialGC" in java] == [not is_tuned] * 2
+
+
+def test_a_script_that_may_tune_java_keeps_the_usual_jvm(start, monkeypatch, tmp_path):
+    monkeypatch.setenv("SPARK_CONF_DIR", str(tmp_path))
+    (tmp_path / "spark-env.sh").write_text(". /etc/company/java.sh")
+    assert "SerialGC" not in pipeline_session("p", short_lived=True)["SPARK_SUBMIT_OPTS"]
+
+
 @pytest.mark.spark
 def test_a_pipeline_takes_the_active_session_as_it_is(spark):
     before = spark.conf.get("spark.sql.shuffle.partitions")
