@@ -9,25 +9,13 @@ import pytest
 from typer.main import get_command
 
 from tests.architecture.source import ROOT, files, none_of
-from tests.docs.blocks import DOCS, MOVED
 from tests.docs.test_openings import OPENINGS
 from windowed.commands.app import app
 
 DOCUMENTS = [path for path in files() if path.suffix == ".md"]
 PAGES = [path for path in DOCUMENTS if path.parts[0] == "docs"]
-# The messages of released versions print these addresses in docs/.
-RELEASED_ADDRESSES = """
-    change_input.md#existing-tables change_input.md#filtering cloud.md connecting.md database_log.md
-    debezium.md errors.md existing_jobs.md kafka_sink.md lake.md mirror.md other_databases.md
-    recordings.md sql.md#types versions.md
-    connectors/change_input.md#existing-tables connectors/change_input.md#filtering
-    connectors/change_input.md#shared-tables connectors/connecting.md connectors/debezium.md
-    connectors/kafka_sink.md connectors/lake.md connectors/other_databases.md
-    connectors/sql.md#types connectors/sql_loads.md#a-key-twice-in-one-window
-    operating/cloud.md operating/database_log.md operating/redo.md#repairing-without-a-redo
-    reference/errors.md reference/json_values.md reference/versions.md
-    tasks/chains.md tasks/existing_jobs.md tasks/recordings.md
-""".split()  # noqa: SIM905 (a list would have a line for each)
+# An address in docs/ as code and prose write it. It may be the end of a longer path or of a URL.
+ADDRESS = re.compile(r"\bdocs/([\w/]+\.md(?:#[\w-]+)?)")
 
 
 def _text(path: Path) -> str:
@@ -36,7 +24,8 @@ def _text(path: Path) -> str:
 
 def _anchors(text: str) -> set[str]:
     """What GitHub makes of headings: lower case, punctuation gone, spaces to hyphens."""
-    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    prose = re.sub(r"(?ms)^```.*?^```$", "", text)  # A comment in an example is no heading.
+    headings = re.findall(r"^#+ (.*)$", prose, re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", h.lower()).replace(" ", "-") for h in headings}
 
 
@@ -89,39 +78,35 @@ def test_every_example_is_tested() -> None:
     none_of(untested)
 
 
-@pytest.mark.parametrize("address", RELEASED_ADDRESSES)
-def test_an_address_in_a_released_message_leads_somewhere(address: str) -> None:
-    assert _leads_somewhere(address, Path("docs/index.md"))
+def _addresses_in(path: Path) -> set[str]:
+    text = _text(path)
+    if path.suffix == ".py":
+        # A message may break an address between two literals.
+        text = re.sub(r'"\n\s*f?"(?=[\w/#.-])', "", text)
+    return set(ADDRESS.findall(text))
 
 
-def test_only_released_messages_lead_to_a_page_that_has_moved() -> None:
-    """Such a page holds nothing but links, so today's pages must not send a reader there."""
-    assert {DOCS / address.partition("#")[0] for address in RELEASED_ADDRESSES} >= MOVED
-    none_of(
-        [
-            f"{document}: {target}"
-            for document in DOCUMENTS
-            for target in re.findall(r"\]\(([\w./]+\.md)", _text(document))
-            if (ROOT / document.parent / target).resolve() in MOVED
-        ]
-    )
-
-
-def test_the_code_names_only_pages_and_headings_of_todays_manual() -> None:
+def test_every_address_of_a_page_leads_to_a_page_and_its_heading() -> None:
+    """In messages, docstrings, comments and documents, also where the address is not a link."""
+    suffixes = {".py", ".md", ".html", ".cfg", ".toml", ".yml"}
+    addresses = [
+        (path, address)
+        for path in files()
+        if path.suffix in suffixes and path.parts[0] != "tests"
+        for address in sorted(_addresses_in(path))
+    ]
+    assert any(path.suffix == ".py" and "#" in address for path, address in addresses)
     none_of(
         [
             f"{path}: {address}"
-            for path in files()
-            if path.suffix == ".py" and path.parts[0] != "tests"
-            for address in re.findall(r"\bdocs/([\w/]+\.md(?:#[\w-]+)?)", _text(path))
-            if DOCS / address.partition("#")[0] in MOVED
-            or not _leads_somewhere(address, Path("docs/index.md"))
+            for path, address in addresses
+            if not _leads_somewhere(address, Path("docs/index.md"))
         ]
     )
 
 
 def test_every_page_is_in_the_navigation_and_the_contents() -> None:
-    pages = sorted(str(page.relative_to("docs")) for page in PAGES if ROOT / page not in MOVED)
+    pages = sorted(str(page.relative_to("docs")) for page in PAGES)
     listed = re.findall(r"^ +- .*: (\S+\.md)$", _text(Path("mkdocs.yml")), re.MULTILINE)
     assert sorted(listed) == pages
     contents = _text(Path("docs/index.md"))

@@ -10,8 +10,6 @@ from types import ModuleType
 from tests.docs.openings import opening_of
 
 DOCS = Path(__file__).parents[2] / "docs"
-# The pages that only lead from an address in a released message to today's page.
-MOVED = {page for page in DOCS.rglob("*.md") if "\n# This page has moved\n" in page.read_text()}
 _BLOCK = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 

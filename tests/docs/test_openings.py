@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.docs.blocks import DOCS, MOVED
+from tests.docs.blocks import DOCS
 from tests.docs.openings import opening_of, run_example, working_in
 
 # The tutorial has a test of its own. The others are lists and figures to look up.
@@ -31,7 +31,7 @@ RUN_ELSEWHERE = {
     "notebooks",
     "changing",
 }
-PAGES = sorted(set(DOCS.glob("*/*.md")) - MOVED)
+PAGES = sorted(DOCS.glob("*/*.md"))
 OPENINGS = {
     page.stem: opening_of(page.read_text())
     for page in PAGES
