@@ -173,8 +173,8 @@ def write_once(
             stays if only the first attempt had it. `sql` runs its statements again, so they must
             replace what they wrote. Other sinks and modes refuse. Default: False.
         on_retry: What a retry does if a sink has the run with other rows. "stop" raises an error.
-            "skip" skips the sink without computing or comparing any rows. Default: "stop", with
-            an exception for old targets. See docs/reference/once.md#comparing-the-rows.
+            "skip" skips the sink without computing or comparing any rows. Default: "stop".
+            See docs/reference/once.md#comparing-the-rows.
         adopt: Accept a missing target, or a changed target or mode. With "keep_runs", earlier runs
             still count as written. With "forget_runs", they can be written again. Default: refuse.
         listeners: They get the events `held`, `measured`, `warned`, `failed`, `retrying` and

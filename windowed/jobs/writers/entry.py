@@ -87,8 +87,8 @@ def once(
             "stop" (the default) raises an error, and "skip" treats the call as a retry.
         on_retry: What the retry of an append does if the target has the run. "stop" compares the
             rows, and raises an error if the retry has others. "skip" compares nothing. "write"
-            always writes, for a job that first deletes or filters its own rows. Default: "stop",
-            with an exception for old targets. See docs/reference/once.md#comparing-the-rows.
+            always writes, for a job that first deletes or filters its own rows. Default: "stop".
+            See docs/reference/once.md#comparing-the-rows.
         adopt: The value that a refusal's message offers as a way to continue. Default: none.
         listeners: They are notified of commits, retries and failures. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
