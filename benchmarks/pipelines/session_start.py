@@ -9,10 +9,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from benchmarks.harness.class_archive import write_archive
 from benchmarks.harness.command import alone
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median
-from windowed.spark.class_archive import find_archive
 
 _PLAIN = "plain session"
 _DEFAULT = "local_session()"
@@ -41,10 +41,7 @@ class Sizes:
 
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Start the sessions in turn, each in a new process, after the archive was written."""
-    archive = find_archive()
-    if archive and not archive.java_options():
-        archive.write(wait=True)
-    has_archive = bool(archive and archive.java_options())
+    has_archive = write_archive()
     rounds = [{name: _start(name, folder) for name in _STARTS} for _ in range(sizes.rounds)]
     wall_s = {name: median([each[name][0] for each in rounds]) for name in _STARTS}
     cpu_s = {name: median([each[name][1] for each in rounds]) for name in _STARTS}

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from benchmarks.harness.class_archive import write_archive
 from benchmarks.harness.command import Options, alone
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median
 from benchmarks.harness.versions import NOW, RELEASE_0_5, environment_for, prepare_kits
-from windowed.spark.class_archive import find_archive
 
 _FIRST_COPY = "a first copy of two rows"
 _IDLE_COPY = "a copy with nothing new"
@@ -95,9 +95,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
 
 def _count_first_line(kits: dict[str, Path], folder: Path) -> None:
     """Let each kit commit a window, so that its later runs find nothing new."""
-    archive = find_archive()
-    if archive and not archive.java_options():
-        archive.write(wait=True)  # Otherwise a run would write it in the background.
+    write_archive()
     for name, kit in kits.items():
         place = _make_folder(folder / f"count-{name}", "in/a.txt", "to be or not to be\n")
         (place / "counts.py").write_text(_WORD_COUNT)
