@@ -1,4 +1,4 @@
-"""One load written five ways: `python -m benchmarks.loading.programs NAME`.
+"""One load written six ways: `python -m benchmarks.loading.programs NAME`.
 
 Each reads its job from the working directory, and writes its log or checkpoint there. Imports are
 part of the measured time, so a program imports only what it uses.
@@ -70,8 +70,16 @@ def kit_python(job: Job) -> None:
 
 
 def kit_spark(job: Job) -> None:
-    """Load exactly once through a filter, on a session without any jars."""
+    """Load exactly once through a filter, on the stream's session without its jars."""
     _pipeline(job, transform=lambda orders: orders.where(_FILTER)).run(_session())
+
+
+def kit_session(job: Job) -> None:
+    """Do the same on the kit's own session."""
+    from windowed import local_session
+
+    spark = local_session({"spark.sql.session.timeZone": "UTC"})
+    _pipeline(job, transform=lambda orders: orders.where(_FILTER)).run(spark)
 
 
 def stream(job: Job) -> None:
@@ -119,7 +127,7 @@ def by_hand(job: Job) -> None:
     load(job)
 
 
-_PROGRAMS: list[Callable[[Job], None]] = [kit, kit_python, kit_spark, stream, by_hand]
+_PROGRAMS: list[Callable[[Job], None]] = [kit, kit_python, kit_spark, kit_session, stream, by_hand]
 
 if __name__ == "__main__":
     {program.__name__: program for program in _PROGRAMS}[sys.argv[1]](Job.load())

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from benchmarks.harness.class_archive import write_archive
 from benchmarks.harness.command import Options
 from benchmarks.harness.progress import noting_failure, say
 from benchmarks.harness.result import Result
@@ -67,6 +68,8 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     """Run the chosen parts. After a failure or Ctrl-C, the result has what was measured."""
     for package in _IMPORTED:  # as pip does, and as it has done for the rivals' libraries
         compileall.compile_dir(ROOT / package, quiet=2)
+    if "backlog" in sizes.parts and "kit_session" in sizes.programs:
+        write_archive()
     with (
         Sources(sizes.keep or folder / "sources") as sources,
         PostgresService(folder / "postgresql") as server,

@@ -17,7 +17,8 @@ from benchmarks.sql.servers import DURABLE
 PROGRAMS = {
     "kit": "kit",
     "kit_python": "kit with kafka-python",
-    "kit_spark": "kit on Spark",
+    "kit_spark": "kit on an equal session",
+    "kit_session": "kit on its own session",
     "stream": "Structured Streaming",
     "by_hand": "by hand",
 }
@@ -34,10 +35,11 @@ _RATIOS = (
         "stream",
         {**dict.fromkeys(TOPICS, 0.6), "csv": 0.7, "jsonl": 0.7},
     ),
+    ("seconds", "kit_session", "stream", {"csv": 0.55, "jsonl": 0.6}),
     ("peak_mb", "kit_spark", "stream", dict.fromkeys(FORMATS, 1.3)),
 )
 _PEAK_MB_MAX = 500.0
-_SCALED_MAX = {"seconds": 11.0, "peak_mb": 1.2}
+_SCALED_MAX = {"seconds": 11.0, "peak_mb": 1.1}
 _LATENCY_RATIO_MAX = 0.1
 
 
@@ -63,7 +65,8 @@ class Findings:
             [*figures, *self._latency_figures()],
             [grid for grid in grids if grid.rows],
             [
-                "The kit has no transform, except on Spark, where it has the stream's filter.",
+                "The kit has no transform, except on a session, where it has the stream's filter.",
+                "An equal session has the stream's settings. The kit's own is `local_session()`.",
                 "Times include the start. Memory and CPU include the JVM and Python workers.",
                 DURABLE,
             ],
@@ -78,7 +81,7 @@ class Findings:
         for what, program, rival, limits in _RATIOS:
             if (ours := self._load(source, program)) and (theirs := self._load(source, rival)):
                 name = f"{source}: {_WORDS[what]}, {PROGRAMS[program]} against {PROGRAMS[rival]}"
-                yield Figure(name, ours[what] / theirs[what], "x", limits[source])
+                yield Figure(name, ours[what] / theirs[what], "x", limits.get(source))
         if usual := self._load(source, "kit"):
             yield Figure(f"{source}: memory, kit", usual["peak_mb"], "MB", _PEAK_MB_MAX)
         if usual and (large := self._load(source, "kit", SCALE)):

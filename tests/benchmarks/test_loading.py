@@ -66,14 +66,16 @@ def test_each_target_compares_the_right_medians_and_needs_both_sides():
     found.loads["csv", "kit", 50] = [Usage(72, 0, 440)]
     found.loads["csv", "by_hand", 5] = [Usage(2, 0, 1)]
     found.loads["csv", "kit_spark", 5] = [Usage(15, 0, 1500)]
+    found.loads["csv", "kit_session", 5] = [Usage(9, 0, 1)]
     found.loads["csv", "stream", 5] = [Usage(20, 0, 1000)]
     found.loads["kafka-json", "kit_python", 5] = [Usage(10, 0, 1)]
+    found.loads["kafka-json", "kit_session", 5] = [Usage(20, 0, 1)]
     found.loads["kafka-json", "stream", 5] = [Usage(40, 0, 1)]
     found.loads["jsonl", "kit_spark", 5] = [Usage(1, 0, 1)]
     found.latencies.update(kit=[Latency(10, 100, 0)], stream=[Latency(200, 500, 0)])
     assert [(one.value, one.limit) for one in found.result().figures] == [
-        (0.25, 0.5), (3, 1.4), (0.75, 0.7), (1.5, 1.3), (400, 500), (12, 11), (1.1, 1.2),
-        (440, 500), (0.05, 0.1), (0.2, 0.1),
+        (0.25, 0.5), (0.5, None), (3, 1.4), (0.75, 0.7), (0.45, 0.55), (1.5, 1.3), (400, 500),
+        (12, 11), (1.1, 1.1), (440, 500), (0.05, 0.1), (0.2, 0.1),
     ]  # fmt: skip
 
 
@@ -106,4 +108,4 @@ def test_every_program_loads_every_source(tmp_path, monkeypatch):
     monkeypatch.setattr(sources, "FILE_ROWS", 300)
     found = race.measure(replace(race.QUICK, rows=1000, warm_up_s=1, timed_s=1), tmp_path)
     assert not found.failures
-    assert [len(grid.rows) for grid in found.grids] == [18, 4, 2]
+    assert [len(grid.rows) for grid in found.grids] == [22, 4, 2]
