@@ -12,6 +12,10 @@ import duckdb
 import pyarrow
 
 TABLE = "word_counts"
+_CREATE = (
+    f"CREATE TABLE IF NOT EXISTS {TABLE} (word VARCHAR PRIMARY KEY, count BIGINT);"
+    " CREATE TABLE IF NOT EXISTS done AS SELECT -1::BIGINT AS number"
+)
 _INSERT = (
     f"INSERT INTO {TABLE} AS target SELECT word, sum(count)::BIGINT FROM new_rows GROUP BY word"
     " ON CONFLICT (word) DO UPDATE SET count = target.count + excluded.count"
@@ -29,9 +33,7 @@ class ByHand:
     def __init__(self, path: Path, *, totals: bool = False) -> None:
         self._statement = _TOTALS if totals else _INSERT
         self._connection = duckdb.connect(str(path))
-        self._connection.execute(f"CREATE TABLE {TABLE} (word VARCHAR PRIMARY KEY, count BIGINT)")
-        self._connection.execute("CREATE TABLE done (number BIGINT)")
-        self._connection.execute("INSERT INTO done VALUES (-1)")
+        self._connection.execute(_CREATE)
 
     def add(self, rows: pyarrow.Table) -> None:
         """Write the rows in one transaction."""

@@ -89,11 +89,12 @@ def test_rivals_that_count_otherwise_are_found_out(tmp_path: Path) -> None:
 
 
 def test_the_streams_sink_takes_a_batch_once(tmp_path: Path) -> None:
-    """A number that was done is passed over."""
-    by_hand = ByHand(tmp_path / "stream")
-    for batch in (0, 0, 1, 1, 0):
-        by_hand.add_once(batch, ROWS)
-    by_hand.close()
+    """A number that was done is passed over, also in a later run."""
+    for batches in ((0, 0), (0, 1, 1, 0)):
+        by_hand = ByHand(tmp_path / "stream")
+        for batch in batches:
+            by_hand.add_once(batch, ROWS)
+        by_hand.close()
     assert contents(tmp_path / "stream") == [("a", 8), ("b", 4)]
 
 
