@@ -22,12 +22,11 @@ import duckdb
 
 from benchmarks.harness import cpu
 from benchmarks.harness.by_hand import TABLE
-from benchmarks.wordcount.programs import DATABASE, FOLLOWERS
+from benchmarks.wordcount.programs import DATABASE, FOLLOWERS, INBOX
 
 REPORT = Path("arrivals.json")
 # Random pauses keep arrivals from falling into step with a program's polling.
 PAUSE_MAX_S = 0.3
-_INBOX = Path("in")
 # Each query takes CPU time from the program, so only timed files are looked for often.
 _TIMED_POLL_S, _UNTIMED_POLL_S = 0.005, 0.5
 # This only catches a program that never delivers a file.
@@ -51,7 +50,7 @@ def _deliver(reader: duckdb.DuckDBPyConnection, files: list[Path], poll_s: float
     """Move the files into the watched folder, and return the seconds until they are counted."""
     start_s = time.perf_counter()
     for path in files:
-        path.rename(_INBOX / path.name)
+        path.rename(INBOX / path.name)
     _wait_for(reader, files, poll_s)
     return time.perf_counter() - start_s
 
@@ -73,7 +72,7 @@ def _feed(reader: duckdb.DuckDBPyConnection, small: Path, many: Path, idle_s: fl
 
 def main(name: str, small: str, many: str, idle_s: str) -> None:
     """Run the program on the main thread, as a user does, until the feeder ends the process."""
-    _INBOX.mkdir()
+    INBOX.mkdir()
     reader = duckdb.connect(DATABASE)
 
     def feed_and_exit() -> None:
@@ -85,7 +84,7 @@ def main(name: str, small: str, many: str, idle_s: str) -> None:
         os._exit(0)
 
     threading.Thread(target=feed_and_exit, daemon=True).start()
-    FOLLOWERS[name](str(_INBOX), follow=True)
+    FOLLOWERS[name](str(INBOX), follow=True)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,8 @@
 """What a user sees: the same word count as a pipeline, with foreachBatch and as a plain job.
 
-A bare loop over the same windows, with no guarantee, shows how much of the cost is not the kit's.
+There are two comparisons. The part `run` compares the kit as `windowed run` starts it with a usual
+Structured Streaming program. In the other parts, all programs have equal sessions. There, a bare
+loop over the same windows, with no guarantee, shows how much of the cost is not the kit's.
 Every measurement starts a new process with its own JVM, and every resulting table is checked.
 """
 
@@ -10,16 +12,18 @@ import compileall
 import json
 import math
 import os
+import shutil
 import subprocess
 import sys
 import time
-from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from benchmarks.harness.class_archive import write_archive
 from benchmarks.harness.command import Options, alone
 from benchmarks.harness.memory import watched
 from benchmarks.harness.result import Figure, Grid, Result
@@ -28,13 +32,11 @@ from benchmarks.harness.table import number
 from benchmarks.harness.versions import ROOT, environment_for
 from benchmarks.wordcount.arrivals import PAUSE_MAX_S, REPORT
 from benchmarks.wordcount.corpus import WORD_BYTES, Corpus, check_counts, write_corpus
-from benchmarks.wordcount.programs import CPU_REPORT, DATABASE, FOLLOWERS, WINDOW_BYTES
+from benchmarks.wordcount.programs import CPU_REPORT, DATABASE, FOLLOWERS, INBOX, WINDOW_BYTES
 
 PROGRAMS = {"kit": "this kit", "stream": "foreachBatch", "bare": "bare loop", "plain": "plain job"}
-# The pipeline on `local_session()`. It runs only on request, and gets a row instead of a column.
-_TITLES = {**PROGRAMS, "session": "this kit on local_session()"}
-PARTS = ("short", "long", "start", "arrivals", "cpu")
-ROWS = {
+PARTS = ("run", "short", "long", "start", "arrivals", "cpu")
+_EQUAL_ROWS = {
     "short": "backlog of short lines, MB/s",
     "long": "backlog of long lines, MB/s",
     "short_cpu": "CPU for short lines, all programs at once, s",
@@ -47,8 +49,15 @@ ROWS = {
     "idle": "idle CPU, % of a core",
     "idle_jvm": "idle CPU of the JVM alone, % of a core",
 }
+ROWS = {
+    "run_backlog": "windowed run: backlog of short lines, s",
+    "run_small": "windowed run: one more small file, s",
+    **{row: f"equal sessions: {label}" for row, label in _EQUAL_ROWS.items()},
+}
 # The row, the rival, the limit of our value divided by the rival's, and whether it is a minimum.
 _RATIOS = (
+    ("run_backlog", "stream", 0.8, False),
+    ("run_small", "stream", 0.5, False),
     ("short", "stream", 1 / 0.9, True),
     ("short", "plain", 0.95, True),
     ("long", "stream", 1 / 0.9, True),
@@ -58,6 +67,16 @@ _RATIOS = (
     ("short_mb", "stream", 1.0, False),
     ("long_mb", "stream", 1.0, False),
 )
+_PROGRAM = "benchmarks.wordcount.programs"
+# The module and the arguments of each side of the part `run`.
+_RUN_COMMANDS = {
+    "kit": ("windowed", "run", Path(__file__).with_name("job.py")),
+    "stream": (_PROGRAM, "usual_stream", INBOX),
+}
+# The parts that run only some of the programs.
+_ENTRANTS: dict[str, Collection[str]] = {"run": _RUN_COMMANDS, "arrivals": FOLLOWERS}
+# Runs the named program in a folder, and returns its values for `ROWS`.
+_Task = Callable[[str, Path], dict[str, float]]
 _LINE_WORDS = {"short": 10, "long": 1500}
 _BACKLOG_FILE_MB = 10
 _SMALL_FILE_LINES = 1000
@@ -88,12 +107,12 @@ class Sizes:
 
 
 OPTIONS: Options = {
-    "parts": {"nargs": "+", "choices": PARTS, "help": "`short` and `long` are the backlogs"},
-    "programs": {
+    "parts": {
         "nargs": "+",
-        "choices": tuple(_TITLES),
-        "help": "`stream` is foreachBatch, and `session` is the kit on local_session()",
+        "choices": PARTS,
+        "help": "`run` is `windowed run`; `short` and `long` are the backlogs on equal sessions",
     },
+    "programs": {"nargs": "+", "choices": tuple(PROGRAMS), "help": "`stream` is foreachBatch"},
     "megabytes": "the size of each backlog",
     "arrivals": "how many small files are timed",
     "idle_files": "how many files are in the folder of the idle program",
@@ -111,23 +130,18 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     backlogs = {
         kind: _large_files(folder / kind, sizes.megabytes, line_words)
         for kind, line_words in _LINE_WORDS.items()
-        if kind in sizes.parts or "cpu" in sizes.parts
+        if kind in sizes.parts or "cpu" in sizes.parts or (kind == "short" and "run" in sizes.parts)
     }
-    tasks: dict[str, Callable[[str, Path], dict[str, float]]] = {
-        kind: partial(_backlog, corpus) for kind, corpus in backlogs.items()
-    }
-    tasks["start"] = partial(_start, _small_files(folder / "start", 1))
-    tasks["arrivals"] = partial(time_arrivals, sizes)
-    tasks = {task: work for task, work in tasks.items() if task in sizes.parts}
+    tasks = _prepare_tasks(sizes, backlogs, folder)
     samples: dict[tuple[str, str], list[float]] = defaultdict(list)
 
     def note(row: str, name: str, value: float) -> None:
         samples[row, name].append(value)
-        print(f"  {_TITLES[name]}: {ROWS[row]}: {number(value)}", file=sys.stderr)
+        print(f"  {PROGRAMS[name]}: {ROWS[row]}: {number(value)}", file=sys.stderr)
 
     for turn in range(sizes.rounds):
         for task, work in tasks.items():
-            names = [name for name in sizes.programs if task != "arrivals" or name in FOLLOWERS]
+            names = [name for name in sizes.programs if name in _ENTRANTS.get(task, PROGRAMS)]
             first = turn % len(names) if names else 0
             for name in names[first:] + names[:first]:
                 place = folder / f"{task}-{name}-{turn}"
@@ -139,6 +153,17 @@ def measure(sizes: Sizes, folder: Path) -> Result:
             for name, seconds in _cpu_together(corpus, folder, sizes.programs).items():
                 note(f"{kind}_cpu", name, seconds)
     return summarize(sizes, samples)
+
+
+def _prepare_tasks(sizes: Sizes, backlogs: Mapping[str, Corpus], folder: Path) -> dict[str, _Task]:
+    tasks: dict[str, _Task] = {kind: partial(_backlog, corpus) for kind, corpus in backlogs.items()}
+    small = _small_files(folder / "start", 1)
+    if "run" in sizes.parts:
+        write_archive()
+        tasks["run"] = partial(_run_twice, backlogs["short"], small)
+    tasks["start"] = partial(_start, small)
+    tasks["arrivals"] = partial(time_arrivals, sizes)
+    return {task: work for task, work in tasks.items() if task in sizes.parts}
 
 
 def _large_files(folder: Path, megabytes: int, line_words: int) -> Corpus:
@@ -154,10 +179,22 @@ def _small_files(folder: Path, files: int, lines: int = _SMALL_FILE_LINES) -> Co
 
 def _backlog(corpus: Corpus, name: str, place: Path) -> dict[str, float]:
     with watched() as peaks:
-        seconds = _run(place, "programs", name, corpus.folder)
+        seconds = _run(place, _PROGRAM, name, corpus.folder)
     check_counts(place / DATABASE, corpus.counts)
     kind = corpus.folder.name
     return {kind: corpus.megabytes / seconds, f"{kind}_mb": peaks.descendants_mb}
+
+
+def _run_twice(backlog: Corpus, small: Corpus, name: str, place: Path) -> dict[str, float]:
+    """Time a job on a backlog, and again after one more file has come, as in a scheduled run."""
+    seconds = {}
+    counts: Counter[str] = Counter()
+    for row, corpus in (("run_backlog", backlog), ("run_small", small)):
+        shutil.copytree(corpus.folder, place / INBOX, copy_function=os.link, dirs_exist_ok=True)
+        seconds[row] = _run(place, *_RUN_COMMANDS[name])
+        counts += corpus.counts
+        check_counts(place / DATABASE, counts)
+    return seconds
 
 
 def _cpu_together(corpus: Corpus, folder: Path, names: Sequence[str]) -> dict[str, float]:
@@ -166,7 +203,7 @@ def _cpu_together(corpus: Corpus, folder: Path, names: Sequence[str]) -> dict[st
     def cpu_s(name: str) -> float:
         place = folder / f"{corpus.folder.name}-{name}-together"
         place.mkdir()
-        _run(place, "programs", name, corpus.folder)
+        _run(place, _PROGRAM, name, corpus.folder)
         check_counts(place / DATABASE, corpus.counts)
         return float((place / CPU_REPORT).read_text())
 
@@ -175,7 +212,7 @@ def _cpu_together(corpus: Corpus, folder: Path, names: Sequence[str]) -> dict[st
 
 
 def _start(corpus: Corpus, name: str, place: Path) -> dict[str, float]:
-    seconds = _run(place, "programs", name, corpus.folder)
+    seconds = _run(place, _PROGRAM, name, corpus.folder)
     check_counts(place / DATABASE, corpus.counts)
     return {"start": seconds}
 
@@ -184,7 +221,8 @@ def time_arrivals(sizes: Sizes, name: str, place: Path, kit: Path = ROOT) -> dic
     """Feed small files to a program, check its table, and return its values for `ROWS`."""
     small = _small_files(place / "small", _WARM_UP_FILES + sizes.arrivals)
     many = _small_files(place / "many", sizes.idle_files, lines=1)
-    _run(place, "arrivals", name, small.folder, many.folder, sizes.idle_s, kit=kit)
+    feeder = "benchmarks.wordcount.arrivals"
+    _run(place, feeder, name, small.folder, many.folder, sizes.idle_s, kit=kit)
     check_counts(place / DATABASE, small.counts + many.counts)
     report = json.loads((place / REPORT).read_text())
     timed_s = report.pop("arrivals_s")[_WARM_UP_FILES:]
@@ -193,16 +231,28 @@ def time_arrivals(sizes: Sizes, name: str, place: Path, kit: Path = ROOT) -> dic
 
 
 def _run(place: Path, module: str, *arguments: object, kit: Path = ROOT) -> float:
-    """Return the seconds until the program and its JVM, which shares its pipes, have exited."""
-    command = [sys.executable, "-m", f"benchmarks.wordcount.{module}", *map(str, arguments)]
+    """Return the seconds until the program has exited. Also wait for its JVM, which ends later."""
+    command = [sys.executable, "-m", module, *map(str, arguments)]
     os.sync()  # Otherwise the program's first sync waits for the generated text.
     start_s = time.perf_counter()
-    ended = subprocess.run(
-        command, cwd=place, env=environment_for(kit), capture_output=True, text=True, check=False
-    )
-    if ended.returncode:
-        raise RuntimeError(f"{place.name} exited with status {ended.returncode}:\n{ended.stderr}")
-    return time.perf_counter() - start_s
+    with (
+        subprocess.Popen(
+            command,
+            cwd=place,
+            env=environment_for(kit),
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as process,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        assert process.stderr
+        errors = pool.submit(process.stderr.read)  # The JVM shares this pipe.
+        status = process.wait()
+        seconds = time.perf_counter() - start_s
+    if status:
+        raise RuntimeError(f"{place.name} exited with status {status}:\n{errors.result()}")
+    return seconds
 
 
 def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) -> Result:
@@ -215,15 +265,13 @@ def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) 
         what, _unit = ROWS[row].rsplit(", ", 1)
         ratio = medians[row, "kit"] / medians[row, rival]
         figures.append(Figure(f"{what}, against {PROGRAMS[rival]}", ratio, "x", limit, at_least))
-    if ("short", "kit") in medians and ("short", "session") in medians:
-        gain = medians["short", "session"] / medians["short", "kit"]
-        name = "backlog of short lines on local_session(), against a plain session"
-        figures.append(Figure(f"{name}; the gain is the session's", gain, "x"))
     if ("start", "kit") in medians and ("start", "plain") in medians:
         added_s = medians["start", "kit"] - medians["start", "plain"]
-        figures.append(Figure("start, more than the plain job", added_s, "s", 0.5))
+        figures.append(Figure("equal sessions: start, more than the plain job", added_s, "s", 0.5))
     if ("idle", "kit") in medians:
-        figures.append(Figure("idle CPU", medians["idle", "kit"], "% of a core", 1.0))
+        figures.append(
+            Figure("equal sessions: idle CPU", medians["idle", "kit"], "% of a core", 1.0)
+        )
     rows: list[tuple[str | float, ...]] = [
         (label, *(medians.get((row, name), "") for name in PROGRAMS)) for row, label in ROWS.items()
     ]
@@ -237,8 +285,10 @@ def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) 
         figures,
         grids,
         [
-            f"A backlog has {sizes.megabytes:,} MB, in windows of {WINDOW_BYTES // 10**6} MB.",
-            "All columns have the same session settings. 1.11 times the MB/s is 0.9 of the time.",
+            f"A backlog has {sizes.megabytes:,} MB, and a small file {_SMALL_FILE_LINES:,} lines.",
+            "`windowed run` has its defaults. Its rival has a plain session and a single batch.",
+            f"On equal sessions, a window or a batch has {WINDOW_BYTES // 10**6} MB.",
+            "1.11 times the MB/s is 0.9 of the time.",
             f"{sizes.arrivals} small files arrive, after pauses of up to {PAUSE_MAX_S} s.",
             f"An idle program watches {sizes.idle_files:,} files.",
             "Backlogs include the start. Memory and CPU include the JVM and Python workers.",

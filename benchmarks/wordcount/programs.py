@@ -1,4 +1,4 @@
-"""One word count written four ways: `python -m benchmarks.wordcount.programs NAME FOLDER`.
+"""One word count written five ways: `python -m benchmarks.wordcount.programs NAME FOLDER`.
 
 Each writes into the working directory. Imports are part of the measured start, so a program imports
 only what it uses. For the same reason, the session and the query do not come from the samples.
@@ -14,25 +14,27 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 
 DATABASE = Path("counts.duckdb")
+INBOX = Path("in")
 CPU_REPORT = Path("cpu_seconds.txt")
 WINDOW_BYTES = 64_000_000
 # Spark counts less text than this faster from the driver's memory than from files.
 _DRIVER_BYTES_MAX = 2**20
 _POLL_S = 0.01
-_SETTINGS: dict[str, str | int] = {"spark.master": "local[2]", "spark.sql.shuffle.partitions": 2}
 
 
-def _session() -> SparkSession:
+def _session(master: str = "local[2]") -> SparkSession:
     builder: SparkSession.Builder = SparkSession.builder
-    return builder.config(map={**_SETTINGS, "spark.ui.enabled": False}).getOrCreate()
+    builder = builder.master(master).config("spark.sql.shuffle.partitions", 2)
+    return builder.config("spark.ui.enabled", False).getOrCreate()
 
 
-def _count(lines: DataFrame) -> DataFrame:
+def count_words(lines: DataFrame) -> DataFrame:
+    """Return the count of each word. All programs have this transform."""
     words = lines.select(f.explode(f.split("value", r"\W+")).alias("word"))
     return words.where("word <> ''").groupBy(f.lower("word").alias("word")).count()
 
 
-def kit(source: str, *, follow: bool = False, spark: SparkSession | None = None) -> None:
+def kit(source: str, *, follow: bool = False) -> None:
     """Count exactly once with a pipeline."""
     from connectors import FileInput
     from jdbc_sink import JdbcSink, accumulate
@@ -45,27 +47,29 @@ def kit(source: str, *, follow: bool = False, spark: SparkSession | None = None)
     Pipeline(
         "wordcount",
         inputs={"lines": FileInput(source, max_bytes_per_window=WINDOW_BYTES)},
-        transform=_count,
+        transform=count_words,
         sinks={"counts": JdbcSink(f"duckdb:///{DATABASE}", table="word_counts", mode=mode)},
         log="log",
-    ).run(spark or _session(), until=forever() if follow else drained(), trigger=Trigger())
-
-
-def session(source: str) -> None:
-    """Run the same pipeline on `local_session()`, which starts faster."""
-    from windowed import local_session
-
-    kit(source, spark=local_session(_SETTINGS))
+    ).run(_session(), until=forever() if follow else drained(), trigger=Trigger())
 
 
 def stream(source: str, *, follow: bool = False) -> None:
     """Count exactly once with Structured Streaming, which commits the batch id with the rows."""
+    lines = _session().readStream.option("maxBytesPerTrigger", WINDOW_BYTES).text(source)
+    _count_batches(lines, follow=follow)
+
+
+def usual_stream(source: str) -> None:
+    """Do the same with Spark's defaults of all cores and no limit on a batch."""
+    _count_batches(_session("local[*]").readStream.text(source), follow=False)
+
+
+def _count_batches(lines: DataFrame, *, follow: bool) -> None:
     from benchmarks.harness.by_hand import ByHand
 
     table = ByHand(DATABASE)
-    lines = _session().readStream.option("maxBytesPerTrigger", WINDOW_BYTES).text(source)
     writer = lines.writeStream.foreachBatch(
-        lambda batch, number: table.add_once(number, _count(batch).toArrow())
+        lambda batch, number: table.add_once(number, count_words(batch).toArrow())
     )
     if not follow:
         writer = writer.trigger(availableNow=True)
@@ -77,7 +81,7 @@ def plain(source: str) -> None:
     """Count in one Spark job, with no guarantee and no primary key."""
     import duckdb
 
-    counts = _count(_session().read.text(source)).toArrow()
+    counts = count_words(_session().read.text(source)).toArrow()
     with duckdb.connect(DATABASE) as connection:
         connection.from_arrow(counts).create("word_counts")
 
@@ -90,7 +94,7 @@ def bare(source: str, *, follow: bool = False) -> None:
     done: set[Path] = set()
     while (paths := _first_window(set(Path(source).iterdir()) - done)) or follow:
         if paths:
-            table.add(_count(_lines(spark, paths)).toArrow())
+            table.add(count_words(_lines(spark, paths)).toArrow())
             done.update(paths)
         else:
             time.sleep(_POLL_S)
@@ -119,7 +123,7 @@ FOLLOWERS = {"kit": kit, "stream": stream, "bare": bare}
 
 if __name__ == "__main__":
     name, folder = sys.argv[1:]
-    program = FOLLOWERS.get(name) or {"plain": plain, "session": session}[name]
+    program = FOLLOWERS.get(name) or {"plain": plain, "usual_stream": usual_stream}[name]
     program(folder)
 
     from benchmarks.harness import cpu

@@ -38,14 +38,24 @@ def test_larger_values_meet_only_the_targets_for_speed():
     rounds = {"kit": [1, 6, 90], "stream": [3], "plain": [2]}
     samples = {(row, name): rounds[name] for row in end_to_end.ROWS for name in rounds}
     figures = end_to_end.summarize(end_to_end.QUICK, samples).figures
-    assert [figure.value for figure in figures] == [2, 3, 2, 3, 2, 2, 2, 2, 4, 6]
-    assert all(figure.met == figure.name.startswith("backlog") for figure in figures)
+    assert [figure.value for figure in figures] == [2, 2, 2, 3, 2, 3, 2, 2, 2, 2, 4, 6]
+    assert all(
+        figure.met == figure.name.startswith("equal sessions: backlog") for figure in figures
+    )
 
 
 def test_only_the_programs_that_ran_are_compared():
-    samples = {("short", "kit"): [4.0], ("short", "stream"): [2.0], ("short", "session"): [6.0]}
+    samples = {("short", "kit"): [4.0], ("short", "stream"): [2.0], ("long", "kit"): [6.0]}
     figures = end_to_end.summarize(end_to_end.QUICK, samples).figures
-    assert [(figure.value, figure.met) for figure in figures] == [(2, True), (1.5, None)]
+    assert [(figure.value, figure.met) for figure in figures] == [(2, True)]
+
+
+def test_windowed_run_has_its_own_targets_for_a_backlog_and_a_small_run():
+    samples = {("run_backlog", "kit"): [30.0], ("run_backlog", "stream"): [40.0]}
+    samples |= {("run_small", "kit"): [6.0], ("run_small", "stream"): [10.0]}
+    figures = end_to_end.summarize(end_to_end.QUICK, samples).figures
+    assert [(figure.value, figure.limit) for figure in figures] == [(0.75, 0.8), (0.6, 0.5)]
+    assert all(figure.name.startswith("windowed run: ") for figure in figures)
 
 
 def test_several_rounds_show_their_range():
@@ -53,7 +63,8 @@ def test_several_rounds_show_their_range():
     samples["short", "kit"], samples["short", "plain"] = [5.0, 3.0, 4.0], [7.0, 6.0, 9.0]
     sizes = replace(end_to_end.QUICK, rounds=3)
     _, ranges = end_to_end.summarize(sizes, samples).grids
-    assert ranges.rows == [("backlog of short lines, MB/s", "3.00 to 5.00", "", "", "6.00 to 9.00")]
+    label = "equal sessions: backlog of short lines, MB/s"
+    assert ranges.rows == [(label, "3.00 to 5.00", "", "", "6.00 to 9.00")]
 
 
 @pytest.mark.slow
@@ -100,4 +111,6 @@ def test_options_set_sizes_and_the_title_says_what_is_measured(
 def test_every_program_counts_every_word(tmp_path):
     sizes = end_to_end.Sizes(megabytes=1, arrivals=2, idle_files=5, idle_s=1)
     (table,) = end_to_end.measure(sizes, tmp_path).grids
-    assert all(isinstance(value, float) for row in table.rows for value in row[1:4])
+    for label, *values in table.rows:
+        programs = 2 if label.startswith("windowed run") else 3
+        assert all(isinstance(value, float) for value in values[:programs])
