@@ -297,7 +297,7 @@ class KafkaInput(
         key_schema: Like `schema`, or one type such as "bigint". Default: from the records, or
             from subject TOPIC-key.
         options: Another spelling of `epoch_unit`, `time_zone` and `truncate_nanos`.
-        max_rows_per_window: Another name for `max_records_per_window`.
+        max_rows_per_window: Another spelling of `max_records_per_window`.
         evolve: "add_columns" adds new fields of JSON, or of an Avro subject. By default, only a
             copy without `schema` adds them, if its target takes new columns. Other jobs leave them
             out, and print their names.

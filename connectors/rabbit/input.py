@@ -147,7 +147,7 @@ class RabbitInput(
         time_zone: The zone of JSON timestamps sent without one.
         truncate_nanos: Drop a JSON timestamp's digits below microseconds. Default: False.
         options: Another spelling of `epoch_unit`, `time_zone` and `truncate_nanos`.
-        max_rows_per_window: Another name for `max_records_per_window`.
+        max_rows_per_window: Another spelling of `max_records_per_window`.
         flatten: Give the fields of a JSON body as the columns. A message whose value is null is
             then a bad record. Default: False.
         metadata: With `flatten`, the other columns to keep, such as "id", "routing_key",

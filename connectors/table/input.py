@@ -160,7 +160,7 @@ class TableInput(
             Default: 64 MiB. If you set neither limit, both are up to four times as high on a
             cluster, except for an outbox.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
-        max_rows_per_window: Another name for `max_records_per_window`.
+        max_rows_per_window: Another spelling of `max_records_per_window`.
         columns: The columns to read, which may include MySQL's invisible ones. The user then needs
             rights only to these, the cursor and the key. Default: those of `SELECT *`, including
             later ones.
