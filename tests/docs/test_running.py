@@ -40,7 +40,7 @@ def job(tmp_path, monkeypatch):
     return {"pipeline": pipeline, "spark": None, "count_words": count_words, **ends}
 
 
-@pytest.mark.parametrize("heading", ["From cron or Airflow", "In a program of your own"])
+@pytest.mark.parametrize("heading", ["From a scheduler", "In a program of your own"])
 def test_the_input_is_drained(job, heading):
     exec(block(heading), job)
     assert written(job) == WORDS
