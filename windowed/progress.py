@@ -80,7 +80,7 @@ class Summary:
         elapsed_s: The seconds from the start until the last window was committed.
         set_aside: The number of records that inputs put into NAME_rejects.
         unheld: The window that a stop left unfinished, if any. The next run replays it.
-        mirror_away: True if the log's second copy was unreachable at the end, and may lack windows.
+        mirror_away: True if the log's replica was unreachable at the end, and may lack windows.
         counts: For each sink that counts them, its rows that were applied, set aside and ignored.
         left_out: The lines that inputs left out, such as titles and sums. Part of `records`.
         duplicates: The records that inputs dropped because they had read them before, such as
@@ -110,9 +110,7 @@ class Summary:
     def __str__(self) -> str:
         stopped = f"; it was stopped{where_stopped(self.unheld)}" if self.stopped else ""
         stopped += (
-            "; the log's second copy is unreachable and may lack windows"
-            if self.mirror_away
-            else ""
+            "; the log's replica is unreachable and may lack windows" if self.mirror_away else ""
         )
         dropped = f", {count_text(self.duplicates, 'duplicate')} dropped" if self.duplicates else ""
         if not self.windows_run:

@@ -138,12 +138,12 @@ class WindowLog:
     Args:
         where: A local folder (created with the first window), a URL on HDFS or an object store,
             a database URL or engine, or a Storage. See docs/operating/storage.md.
-        mirror: The location of the log's second copy, which gets every record; see
-            docs/operating/storage.md#a-second-copy-of-the-log. Default: none.
-        mirror_required: If False, runs continue while that copy is unavailable. Default: True.
+        mirror: The location of the log's replica, which gets every record; see
+            docs/operating/storage.md#a-replica-of-the-log. Default: none.
+        mirror_required: If False, runs continue while the replica is unavailable. Default: True.
 
     Raises:
-        BadArgument: A location is invalid, or the log and its second copy overlap.
+        BadArgument: A location is invalid, or the log and its replica overlap.
 
     Example:
         >>> log = WindowLog("state/wordcount", mirror="backup/wordcount")

@@ -56,7 +56,7 @@ def test_a_machine_is_lost_and_the_mirror_was_not_required(
     assert line in str(caught.value)
     assert "tests.windowed.mirror_job:made" in str(caught.value)
     assert job.command("adopt", line) == 0
-    assert "continues from the log copy" in capsys.readouterr().out
+    assert "continues from the replica" in capsys.readouterr().out
     assert not (job.root / "near").exists()
     assert job.command("adopt", line, "--apply") == 0
     job.run("not to be found")
@@ -107,7 +107,7 @@ def test_the_mirror_is_away_and_not_required(job: Job, capsys: pytest.CaptureFix
     job.away()
     with pytest.warns(MirrorAway, match=r"logged only in .*/near"):
         summary = job.run("or not to be")
-    assert str(summary).endswith("; the log's second copy is unreachable and may lack windows")
+    assert str(summary).endswith("; the log's replica is unreachable and may lack windows")
     assert job.counts() == {"to": 2, "be": 2, "or": 1, "not": 1}
     with pytest.warns(MirrorAway):
         assert job.command("show", "--json") == 0
@@ -163,7 +163,7 @@ def test_commands_that_would_do_harm_are_refused(
     assert "no mirror=" in capsys.readouterr().err
     shutil.rmtree(job.root / "near")
     assert job.command("adopt", "--mirror") == 1
-    assert "has no second copy" in capsys.readouterr().err
+    assert "has no replica" in capsys.readouterr().err
     job.mirror = "far"
     assert job.command("adopt", "--folder") == 1
     assert "only needed for a log that ran with mirror_required=False" in capsys.readouterr().err
@@ -246,7 +246,7 @@ def test_a_mirror_that_was_given_up_and_is_named_again(job: Job, required: bool)
     assert job.command("adopt", "--mirror", "--apply") == 0
     job.run("or not to be")
     job.mirror = "far"
-    with pytest.raises(MirrorMismatch, match=r"given up its log copy.*(\n.*)*adopt .* --mirror"):
+    with pytest.raises(MirrorMismatch, match=r"given up its replica.*(\n.*)*adopt .* --mirror"):
         job.run("that")
     assert job.command("adopt", "--mirror", "--apply") == 0
     job.run()
@@ -271,6 +271,6 @@ def test_a_mirror_of_another_log_is_not_filled_by_one_that_gave_its_own_up(
     assert job.command("adopt", "--mirror", "--apply") == 0
     job.mirror = "other/far"
     assert job.command("adopt", "--mirror", "--apply") == 1
-    assert "given up its log copy" in capsys.readouterr().err
+    assert "given up its replica" in capsys.readouterr().err
     other.run("and again")
     assert other.counts() == {"of": 1, "another": 1, "log": 1, "and": 1, "again": 1}

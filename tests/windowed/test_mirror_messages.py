@@ -66,7 +66,7 @@ def test_a_lost_folder_of_a_required_mirror_is_paired(
     job.lose("near")
     assert job.command("show", "--json") == 0
     said = json.loads(capsys.readouterr().out)["log"]["mirror"]
-    empty = "the local folder is empty: the next start fills it from the log copy"
+    empty = "the local folder is empty: the next start fills it from the replica"
     assert said == f"required, {empty}"
 
 

@@ -39,4 +39,4 @@ def test_an_outage_of_the_mirror_and_its_end_are_logged(caplog):
         log.append(draft(3))
     away, back = caplog.messages
     assert away.endswith("until it is back (far: no answer) [MirrorAway]")
-    assert back == "the log copy memory:/far is back and in sync [MirrorBack]"
+    assert back == "the log's replica memory:/far is back and in sync [MirrorBack]"

@@ -92,7 +92,7 @@ def test_a_given_up_mirror_of_another_log_is_not_offered() -> None:
     give_up_mirror(world.near())
     other.run(1)
     world.far = other.far
-    with pytest.raises(MirrorMismatch, match="given up its log copy") as caught:
+    with pytest.raises(MirrorMismatch, match="given up its replica") as caught:
         world.driver()
     assert caught.value.choices == ()
 

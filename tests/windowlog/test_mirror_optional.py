@@ -80,7 +80,7 @@ def test_an_optional_mirror_may_be_away(world: World) -> None:
         log.append(draft(41))
     assert (log.low_water_mark(), windows(world.far)) == (40, [1])
     assert windows(world.near()) == list(range(1, 42))
-    with pytest.raises(StorageFailed, match="the log copy is unavailable"):
+    with pytest.raises(StorageFailed, match="the log's replica is unavailable"):
         log.storage.within("windows").delete("000000000001.json")
 
 

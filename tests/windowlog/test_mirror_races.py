@@ -85,7 +85,7 @@ def test_a_rename_waits_for_the_mirror() -> None:
     world.switch[0] = True
     with pytest.warns(MirrorAway):
         storage.create("a", b"data")
-    with pytest.raises(StorageFailed, match="the log copy is unavailable"):
+    with pytest.raises(StorageFailed, match="the log's replica is unavailable"):
         storage.rename("a", "b")
     assert world.near().list() == ["a"]
 

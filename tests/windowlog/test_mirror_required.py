@@ -151,7 +151,7 @@ def test_another_machine_joins_a_refilled_mirror_with_an_empty_folder(world: Wor
     world.run(3, "one")
     world.lose_mirror()
     world.storage("one").pair.refill()
-    with pytest.raises(MirrorMismatch, match="If the log copy was refilled, move memory:/two away"):
+    with pytest.raises(MirrorMismatch, match="If the replica was refilled, move memory:/two away"):
         world.driver("two")
     world.lose("two")
     assert world.run(4, "two").newest == 4

@@ -233,7 +233,7 @@ def test_arguments_that_cannot_be(tmp_path: Path) -> None:
             with pytest.raises(BadArgument, match="must not be the same folder"):
                 WindowLog(tmp_path / "near", mirror=str(mirror))
     WindowLog(tmp_path / "near", mirror=str(tmp_path / "near2"))
-    with pytest.raises(BadArgument, match="This log has no second copy"):
+    with pytest.raises(BadArgument, match="This log has no replica"):
         WindowLog(tmp_path, mirror_required=False)
     with pytest.raises(BadArgument, match="True or False"):
         WindowLog(tmp_path, mirror="far", mirror_required="yes")  # type: ignore[arg-type]
@@ -245,7 +245,7 @@ def test_a_mirror_is_named_like_a_log(tmp_path: Path) -> None:
     """A folder, a URL, or a storage; nothing is touched."""
     log = WindowLog(tmp_path / "near", mirror="webhdfs://namenode:9870/state/x")
     assert isinstance(log.storage, MirroredStorage)
-    assert log.describe() == f"{tmp_path}/near (log copy webhdfs://namenode:9870/state/x)"
+    assert log.describe() == f"{tmp_path}/near (replica webhdfs://namenode:9870/state/x)"
     WindowLog(tmp_path / "near", mirror=LocalStorage(tmp_path / "far"))
     WindowLog(tmp_path / "near", mirror=HdfsStorage("webhdfs://namenode:9870/state/x"))
     assert list(tmp_path.iterdir()) == []

@@ -146,7 +146,7 @@ def test_a_log_that_was_never_paired_does_not_join() -> None:
     world = World()
     world.run(2)
     begun(world.near("two"), 1)
-    with pytest.raises(MirrorMismatch, match="contains a different log than the log copy"):
+    with pytest.raises(MirrorMismatch, match="contains a different log than the replica"):
         world.driver("two")
     assert windows(world.near("two")) == [1]
 

@@ -429,7 +429,7 @@ def _check_state_folders(
     log: WindowLog,
     sinks: Mapping[str, Sink],
 ) -> None:
-    names = {"log": "the log", "mirror": "the log's second copy"}
+    names = {"log": "the log", "mirror": "the log's replica"}
     others = [(names[argument], [folder]) for argument, folder in _log_folders(log)]
     others += [(f"sink {name!r}", list(written_folders(sink))) for name, sink in sinks.items()]
     for name, source in with_ability(inputs, ReadsFiles).items():

@@ -1,4 +1,4 @@
-"""`adopt` for a lost log, its folder, its second copy, and the state."""
+"""`adopt` for a lost log, its folder, its replica, and the state."""
 
 from __future__ import annotations
 
@@ -326,7 +326,7 @@ def _lines(new: NewLog, wanted: Mapping[str, str], losing: list[str]) -> list[st
 
 
 # ----------------------------------------------------------------------------
-# The log's second copy
+# The log's replica
 
 
 def adopt_folder(components: Components, words: list[str]) -> Proposal:
@@ -336,7 +336,7 @@ def adopt_folder(components: Components, words: list[str]) -> Proposal:
         raise refuse(
             words,
             "the log has no mirror= to restore the folder from",
-            "Set mirror= on the WindowLog, or use `adopt --log` if there is no log copy.",
+            "Set mirror= on the WindowLog, or use `adopt --log` if there is no replica.",
         )
     local, mirror = pair.sides()
     theirs = mirror.pairing
@@ -354,10 +354,10 @@ def adopt_folder(components: Components, words: list[str]) -> Proposal:
     _register_inputs(components)
     lines = [
         f"{local.where} replaces {theirs.place} as the log's folder",
-        f"the log continues from the log copy {mirror.where}, which ends at window {end}",
-        "the log loses any windows that were logged while the log copy was unreachable",
+        f"the log continues from the replica {mirror.where}, which ends at window {end}",
+        "the log loses any windows that were logged while the replica was unreachable",
         "if a sink has such windows, the next run refuses to start and prints your choices",
-        "a driver that still uses the old folder is fenced when it reaches the log copy",
+        "a driver that still uses the old folder is fenced when it reaches the replica",
     ]
     return Proposal(lines, pair.take_over)
 
@@ -371,18 +371,18 @@ def adopt_mirror(components: Components, words: list[str]) -> Proposal:
     if local.header is None:
         raise refuse(
             words,
-            f"there is no log in {local.where} to fill a log copy from",
+            f"there is no log in {local.where} to fill a replica from",
             "Run this command on the machine that last ran the pipeline.",
         )
     _check_fillable(local, mirror, words)
     storage = cast("MirroredStorage", components.log.storage)
     near, far = storage.local, storage.mirror
     if local.pairing == mirror.pairing and not _lacking(near, far):
-        return Proposal([f"the log copy {mirror.where} is already up to date"], None)
+        return Proposal([f"the replica {mirror.where} is already up to date"], None)
     _register_inputs(components)
     lines = [
         f"{local.where} has a log that ends at window {_end(near)}",
-        f"the missing records are copied to the log copy {mirror.where}",
+        f"the missing records are copied to the replica {mirror.where}",
     ]
     first = "run this on the machine that last ran the pipeline: only its folder has every window"
     return Proposal(lines, pair.refill, [first])
@@ -394,11 +394,11 @@ def _detach_mirror(components: Components, words: list[str]) -> Proposal:
     if side.pairing is None:
         raise refuse(
             words,
-            "the log has no second copy, and none is configured",
+            "the log has no replica, and none is configured",
             "To add one, set mirror= on the WindowLog and run the pipeline.",
         )
     lines = [
-        f"the log in {side.where} continues without a second copy after window {_end(storage)}",
+        f"the log in {side.where} continues without a replica after window {_end(storage)}",
         f"{side.pairing.local} and {side.pairing.mirror} are no longer paired",
     ]
     return Proposal(lines, lambda: give_up_mirror(storage))
@@ -406,7 +406,7 @@ def _detach_mirror(components: Components, words: list[str]) -> Proposal:
 
 def _check_fillable(local: Side, mirror: Side, words: list[str]) -> None:
     if mirror.pairing is None and local.pairing is None:
-        raise refuse(words, "a new log copy is filled automatically", "Run the pipeline.")
+        raise refuse(words, "a new replica is filled automatically", "Run the pipeline.")
     theirs = mirror.pairing
     if theirs is None:
         # The mirror may be empty or partly filled, but must not belong to another log.
@@ -418,7 +418,7 @@ def _check_fillable(local: Side, mirror: Side, words: list[str]) -> None:
     if ours is None or ours.pair != theirs.pair or local.number < theirs.number:
         judge_sides(local, mirror)
         raise refuse(
-            words, "the log copy is ahead of this folder", "Run the pipeline to update the folder."
+            words, "the replica is ahead of this folder", "Run the pipeline to update the folder."
         )
 
 

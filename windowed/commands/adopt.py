@@ -425,13 +425,13 @@ _EmptyState = Annotated[
     bool, typer.Option("--empty-state", help="Replace a lost state with an empty one.")
 ]
 _Folder = Annotated[
-    bool, typer.Option("--folder", help="Restore the empty local log folder from its second copy.")
+    bool, typer.Option("--folder", help="Restore the empty local log folder from its replica.")
 ]
 _Mirror = Annotated[
     bool,
     typer.Option(
         "--mirror",
-        help="Fill the log's second copy from the local folder. Without mirror=, give the copy up.",
+        help="Fill the log's replica from the local folder. Without mirror=, give the replica up.",
     ),
 ]
 

@@ -69,7 +69,7 @@ def show(
     """Show whether a job is well, how far behind it is, and what to do.
 
     Exits with status 3 if the pipeline would refuse to start. Changes nothing, except that a log
-    and its second copy are synchronized, as at the start of a run.
+    and its replica are synchronized, as at the start of a run.
     """
     is_text = html is None and not as_json
     has_details = details or windows is not None

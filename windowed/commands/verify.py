@@ -33,17 +33,17 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# The log's second copy
+# The log's replica
 
 
 def differences(opened: Opened) -> Iterator[str]:
-    """Yield the differences between the log and its second copy, if it has one."""
+    """Yield the differences between the log and its replica, if it has one."""
     storage = opened.components.log.storage
     pair = pair_of(storage)
     if pair is None:
         return
     if pair.away is not None:
-        yield f"the log copy is unreachable and was not checked: {pair.away}"
+        yield f"the log's replica is unreachable and was not checked: {pair.away}"
         return
     mirrored = cast("MirroredStorage", storage)
     for path in _folders(opened):
@@ -262,7 +262,7 @@ def verify(pipeline: Locator) -> None:
     Exits with status 1 if it finds a problem. Stop the job first, or its changes may be reported as
     problems.
 
-    Changes nothing, except that a log and its second copy are synchronized first, as at the start
+    Changes nothing, except that a log and its replica are synchronized first, as at the start
     of a run. Records that this copies are not reported.
     """
     with opened_pipeline(pipeline, observes=True) as opened:

@@ -202,19 +202,19 @@ class Components:
             "the log": self.log.storage,
         }
         if self.log.storage.mirror is not None:
-            owners["the log's second copy"] = Storage.adapt(self.log.storage.mirror)
+            owners["the log's replica"] = Storage.adapt(self.log.storage.mirror)
         if self.store is not None:
             owners["the state"] = StateStore.adapt(self.store)
         return {path: owner for owner, part in owners.items() for path in part.paths_on_driver}
 
     def begin(self) -> None:
-        """Pair and synchronize the log and its second copy, after recovery and before any hold."""
+        """Pair and synchronize the log and its replica, after recovery and before any hold."""
         pair = pair_of(self.log.storage)
         if pair is not None:
             pair.begin()
 
     def is_log_copy_away(self) -> bool:
-        """Tell whether the log has a second copy that is currently treated as unreachable."""
+        """Tell whether the log has a replica that is currently treated as unreachable."""
         pair = pair_of(self.log.storage)
         return pair is not None and pair.away is not None
 

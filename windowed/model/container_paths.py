@@ -88,7 +88,7 @@ def check_pipeline_paths(
     records = find_lost_records("the log", log)
     log_lasts = not records and not isinstance(log, MemoryStorage)
     if log.mirror is not None:
-        lost_copy = find_lost_records("the log's second copy", Storage.adapt(log.mirror))
+        lost_copy = find_lost_records("the log's replica", Storage.adapt(log.mirror))
         log_lasts = log_lasts or not lost_copy
         pair = pair_of(log)
         if not lost_copy and pair is not None and pair.required:

@@ -91,7 +91,7 @@ def history_path(components: Components) -> Path | None:
     """Return the file with a pipeline's recent events, or None unless its log is a local folder.
 
     It bypasses the log's storage, whose writes are durable and whose failures stop the run. The dot
-    hides it from the log's listing, from its second copy and from FileInput.
+    hides it from the log's listing, from its replica and from FileInput.
     """
     folder = local_folder(components.log)
     return None if folder is None else folder / HISTORY_FILE

@@ -21,8 +21,8 @@ class Storage(Interface):
 
     Attributes:
         folder: The absolute path or URL, if the records are files. No input may read it.
-        mirror: The storage that holds a second copy of each record, if there is one.
-        paths_on_driver: The local folder or file that has its records, without the second copy.
+        mirror: The storage of the log's replica, which has every record, if there is one.
+        paths_on_driver: The local folder or file that has its records, without the replica.
     """
 
     folder: str | None = None

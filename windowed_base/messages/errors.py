@@ -20,8 +20,8 @@
     │   └── ExecutorLost              WL29  rows that an executor stored are gone (transient)
     ├── FolderAway                    WL30  a folder that a service has used is not there now
     ├── MirrorMismatch                WL16  the two sides of a log do not belong together
-    ├── MirrorNotAdopted              WL17  this folder is not the one that the log copy names
-    ├── MirrorUnnamed                 WL18  one side of a log with a second copy, opened alone
+    ├── MirrorNotAdopted              WL17  this folder is not the one that the replica names
+    ├── MirrorUnnamed                 WL18  one side of a log with a replica, opened alone
     ├── SinkUsedAlone                 WL19  a sink was called directly
     ├── SinkNotPicklable (TypeError)  WL20  a sink depends on an object of this process
     ├── NoCloudCredentials            WL21  no credentials for an object store were found
@@ -362,21 +362,21 @@ class FolderAway(KitError):
 
 
 class MirrorMismatch(KitError):
-    """The window log {where} and the log copy {mirror} do not belong together: {reason}. Nothing
+    """The window log {where} and the replica {mirror} do not belong together: {reason}. Nothing
     was changed. {remedy}"""
 
     code = "WL16"
 
 
 class MirrorNotAdopted(KitError):
-    """The log copy {mirror} belongs to the folder {owner}, which may have logged windows while the
-    copy was unavailable; {now}. Nothing was changed."""
+    """The log's replica {mirror} belongs to the folder {owner}, which may have logged windows while
+    the replica was unavailable; {now}. Nothing was changed."""
 
     code = "WL17"
 
 
 class MirrorUnnamed(KitError):
-    """{where} is one side of a window log with a second copy ({sides}), but was opened without
+    """{where} is one side of a window log with a replica ({sides}), but was opened without
     the other side, which would fall behind. Nothing was changed."""
 
     code = "WL18"
@@ -557,11 +557,11 @@ class PathIsLocal(KitWarning):
 
 
 class MirrorAway(KitWarning):
-    """The log's second copy is unavailable, and the run continues without it."""
+    """The log's replica is unavailable, and the run continues without it."""
 
 
 class MirrorBack(KitWarning):
-    """The log's second copy is available again and in sync."""
+    """The log's replica is available again and in sync."""
 
 
 # ----------------------------------------------------------------------------

@@ -1,6 +1,6 @@
-"""Checks that a log's folder and its second copy belong together, and synchronizes them.
+"""Checks that a log's folder and its replica belong together, and synchronizes them.
 
-The code calls that copy `mirror`, after the released argument. Messages say "log copy".
+The code calls the replica `mirror`, after the released argument. Messages say "replica".
 """
 
 from __future__ import annotations
@@ -199,9 +199,9 @@ class Relation(Enum):
     def describe(self) -> str:
         """Return the status that `show` prints."""
         if self is Relation.JOIN:
-            return "the local folder is empty: the next start fills it from the log copy"
+            return "the local folder is empty: the next start fills it from the replica"
         if self is Relation.FILL:
-            return "the log copy is incomplete: the next start fills it from the local folder"
+            return "the replica is incomplete: the next start fills it from the local folder"
         return "level" if self is Relation.PAIRED else "not paired yet: the first window does it"
 
 
@@ -217,16 +217,16 @@ def judge_sides(local: Side, mirror: Side) -> Relation:
     if ours is not None and ours.number > theirs.number:
         raise older_mirror_error(local, mirror)
     if local.gave_up(theirs):
-        reason = "this folder has given up its log copy, and its log may have advanced since"
-        remedy = "Remove mirror=, set it to an empty location, or bring this log copy up to date."
+        reason = "this folder has given up its replica, and its log may have advanced since"
+        remedy = "Remove mirror=, set it to an empty location, or bring this replica up to date."
         raise mismatch_error(local, mirror, reason, remedy, fill=local.same_log(mirror))
     if theirs.folder == local.folder:
         return Relation.PAIRED
     if ours is not None and ours.number < theirs.number:
-        reason = f"another folder, {theirs.place}, has taken over the log from the log copy"
+        reason = f"another folder, {theirs.place}, has taken over the log from the replica"
         raise mismatch_error(local, mirror, reason, _move_away(local, theirs))
     if ours is None and local.header not in (None, mirror.header):
-        reason = "the folder contains a different log than the log copy"
+        reason = "the folder contains a different log than the replica"
         raise mismatch_error(local, mirror, reason, _move_away(local, theirs))
     if not theirs.required:
         raise _not_adopted(local, mirror, theirs)
@@ -234,23 +234,23 @@ def judge_sides(local: Side, mirror: Side) -> Relation:
 
 
 def _another_log(local: Side, mirror: Side, theirs: Pairing) -> MirrorMismatch:
-    reason = f"the log copy belongs to another log, {theirs.place}, or was refilled from there"
+    reason = f"the replica belongs to another log, {theirs.place}, or was refilled from there"
     if theirs.was_at(local.where):
         reason = (
-            "the log copy belongs to another log, or was refilled from another folder that had this"
+            "the replica belongs to another log, or was refilled from another folder that had this"
             f" path ({theirs.place})"
         )
-    remedy = f"Check mirror=. If the log copy was refilled, move {local.where} away and run again."
+    remedy = f"Check mirror=. If the replica was refilled, move {local.where} away and run again."
     return mismatch_error(local, mirror, reason, remedy)
 
 
 def _unpaired(local: Side, mirror: Side) -> Relation:
     if local.pairing is not None:
         reason = (
-            "the log copy has no record of this log (it is empty, not mounted, or the wrong"
+            "the replica has no record of this log (it is empty, not mounted, or the wrong"
             " location)"
         )
-        remedy = "Check mirror=. If the log copy is lost, fill a new one from this folder."
+        remedy = "Check mirror=. If the replica is lost, fill a new one from this folder."
         raise mismatch_error(local, mirror, reason, remedy, fill=True)
     if mirror.header is None:
         return Relation.NEW if local.header is None else Relation.FILL
@@ -259,13 +259,13 @@ def _unpaired(local: Side, mirror: Side) -> Relation:
     if local.header == mirror.header:
         return Relation.FILL
     reason = "they contain two different logs"
-    raise mismatch_error(local, mirror, reason, "Check mirror=. A new log copy must be empty.")
+    raise mismatch_error(local, mirror, reason, "Check mirror=. A new replica must be empty.")
 
 
 def _same_location(local: Side, mirror: Side) -> MirrorMismatch:
     """Build the error for equal folder ids. The kit never copies an id to a mirror."""
     reason = (
-        "the log copy has this folder's own id, so it is either the same location under another "
+        "the replica has this folder's own id, so it is either the same location under another "
         "name (a second mount or host name), which is no backup, or was copied by hand"
     )
     record = f"{records.PAIRINGS}/{records.record_name(0)}"
@@ -288,7 +288,7 @@ def mismatch_error(
     local: Side, mirror: Side, reason: str, remedy: str, *, fill: bool = False
 ) -> MirrorMismatch:
     """Build a MirrorMismatch. With `fill`, it offers the command that refills the mirror."""
-    fills = ("Copy this folder's records to the log copy", _MIRROR_COMMAND)
+    fills = ("Copy this folder's records to the replica", _MIRROR_COMMAND)
     return MirrorMismatch(
         where=local.where,
         mirror=mirror.where,
@@ -301,15 +301,15 @@ def mismatch_error(
 def older_mirror_error(local: Side, mirror: Side) -> MirrorMismatch:
     """Build the error for a mirror that has lost records."""
     reason = (
-        "the log copy lacks records that were written to it (it is an old backup, or has lost them)"
+        "the replica lacks records that were written to it (it is an old backup, or has lost them)"
     )
-    remedy = "Restore the newest backup of the log copy, or refill it from this folder."
+    remedy = "Restore the newest backup of the replica, or refill it from this folder."
     return mismatch_error(local, mirror, reason, remedy, fill=True)
 
 
 def _not_adopted(local: Side, mirror: Side, theirs: Pairing) -> MirrorNotAdopted:
     there = f"If that folder is intact, start the job there ({theirs.place})"
-    lost = "If that folder is lost, continue from the log copy in this one"
+    lost = "If that folder is lost, continue from the replica in this one"
     owner, empty = theirs.place, local.header is None
     now = f"{local.where} is a different folder{', and is empty' if empty else ''}"
     if theirs.was_at(local.where):
@@ -466,12 +466,12 @@ class Outage:
         self._retry_s = now_s + pause_s
         if new:
             text = (
-                f"the log copy {self._mirror} is unavailable: windows are logged only in "
+                f"the log's replica {self._mirror} is unavailable: windows are logged only in "
                 f"{self._local} until it is back ({self.why})"
             )
             warn(MirrorAway(text))
         else:
-            message = "Log copy %s is still unavailable (%s); retrying in %.0f s"
+            message = "The log's replica %s is still unavailable (%s); retrying in %.0f s"
             logger.warning(message, self._mirror, self.why, pause_s)
 
     def due(self) -> bool:
@@ -480,11 +480,11 @@ class Outage:
 
     def end(self) -> None:
         """Report that the mirror is back and in sync."""
-        warn(MirrorBack(f"the log copy {self._mirror} is back and in sync"))
+        warn(MirrorBack(f"the log's replica {self._mirror} is back and in sync"))
 
     def error(self) -> StorageFailed:
         """Build the error for an operation that needs the mirror."""
-        reason = f"the log copy is unavailable ({self.why})"
+        reason = f"the log's replica is unavailable ({self.why})"
         return StorageFailed(where=self._mirror, reason=reason, remedy="Try again when it is back.")
 
 

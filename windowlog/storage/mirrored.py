@@ -1,4 +1,4 @@
-"""MirroredStorage: the records of a log on two sides, a local one and its second copy."""
+"""MirroredStorage: the records of a log on two sides, a local one and its replica."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ class Pair:
         if not create_exclusively(self._mirror.within(records.PAIRINGS), name, data):
             return False
         self._newest = made
-        logger.info("Paired %s with the log copy %s", local.where, mirror.where)
+        logger.info("Paired %s with the replica %s", local.where, mirror.where)
         if self._relation is not Relation.NEW:
             # Copy what other drivers wrote so far. Their later writes will see our pairing.
             self.level_all()
@@ -305,9 +305,9 @@ class Pair:
             yield
         except RecordDiffers as found:
             self.check()  # a takeover would be the real cause
-            reason = f"record {found.name} in {found.where} differs from its copy on the other side"
+            reason = f"record {found.name} in {found.where} differs from the one on the other side"
             remedy = (
-                "Find out which copy belongs to the log, and move the other one (or its folder) "
+                "Find out which record belongs to the log, and move the other one (or its folder) "
                 "away."
             )
             raise mismatch_error(*self._snapshots(), reason, remedy) from None
@@ -345,26 +345,26 @@ def _follows(ours: Pairing, theirs: Pairing) -> bool:
 class MirroredStorage(Storage):
     """Stores each record in two storages. `WindowLog(…, mirror=…)` creates one.
 
-    A write returns when both sides have it, except during an outage of an optional log copy. The
+    A write returns when both sides have it, except during an outage of an optional replica. The
     constructor does no I/O. Errors of either side pass through. Not thread-safe.
 
     Args:
         local: The side on the driver's machine.
-        mirror: The log's second copy, which outlives that machine.
-        required: If False, an outage of the log copy is a MirrorAway warning instead of an error.
-            Nothing is deleted until the log copy has caught up. Default: True.
+        mirror: The log's replica, which outlives that machine.
+        required: If False, an outage of the replica is a MirrorAway warning instead of an error.
+            Nothing is deleted until the replica has caught up. Default: True.
         clock_s: Returns the time in seconds. Default: `time.monotonic`.
 
     Raises:
         BadArgument: The two locations overlap.
         MirrorMismatch: The sides do not belong to the same log.
-        MirrorNotAdopted: An optional log copy is paired with another folder.
-        Fenced: Another folder or log copy has been adopted since.
+        MirrorNotAdopted: An optional replica is paired with another folder.
+        Fenced: Another folder or replica has been adopted since.
 
     Example:
         >>> from windowlog.storage import LocalStorage
-        >>> MirroredStorage(LocalStorage("log"), LocalStorage("copy")).create("greeting", b"hello")
-        >>> LocalStorage("copy").read("greeting")
+        >>> MirroredStorage(LocalStorage("log"), LocalStorage("far")).create("greeting", b"hello")
+        >>> LocalStorage("far").read("greeting")
         b'hello'
     """
 
@@ -378,7 +378,7 @@ class MirroredStorage(Storage):
     ) -> None:
         if _overlap(local.describe(), mirror.describe()):
             allowed = (
-                "The log and its second copy must not be the same folder or contain each other."
+                "The log and its replica must not be the same folder or contain each other."
                 " Pass a location on another disk or cluster"
             )
             raise BadArgument(argument="mirror", value=mirror.describe(), allowed=allowed)
@@ -440,7 +440,7 @@ class MirroredStorage(Storage):
         return self._deciding_side().list()
 
     def rename(self, source: str, target: str) -> None:
-        """Move a record to a free name, on both sides. Not while the log copy is away."""
+        """Move a record to a free name, on both sides. Not while the replica is away."""
         check_name(source)
         check_name(target)
         self.pair.begin()
@@ -485,7 +485,7 @@ class MirroredStorage(Storage):
 
     def describe(self) -> str:
         """Return the locations of both sides."""
-        return f"{self.local.describe()} (log copy {self.mirror.describe()})"
+        return f"{self.local.describe()} (replica {self.mirror.describe()})"
 
     def close(self) -> None:
         """Close both sides. The next call reads and checks them again."""

@@ -92,12 +92,12 @@ def _unsupported(where: object) -> BadArgument:
 
 @known_arguments
 def open_sides(where: Place, mirror: Place | None, *, required: object) -> Storage:
-    """Return the storage of a log, with a second copy if `mirror` is given. Does no I/O.
+    """Return the storage of a log, with a replica if `mirror` is given. Does no I/O.
 
     Args:
         where: The log's location, as for `open_storage`.
         mirror: A second location, or None.
-        required: If False, runs continue while the second copy is unavailable.
+        required: If False, runs continue while the replica is unavailable.
     """
     required = check_flag("mirror_required", required)
     if mirror is not None:
@@ -106,6 +106,6 @@ def open_sides(where: Place, mirror: Place | None, *, required: object) -> Stora
             second = open_storage(mirror)
         return MirroredStorage(first, second, required=required)
     if not required:
-        allowed = "This log has no second copy. Add mirror=, or leave out mirror_required="
+        allowed = "This log has no replica. Add mirror=, or leave out mirror_required="
         raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
     return open_storage(where)

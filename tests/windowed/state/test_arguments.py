@@ -171,5 +171,5 @@ def test_folders_beside_the_others_may_be_its_own(tmp_path: Path) -> None:
 def test_a_mirror_of_the_log_is_one_of_its_folders(tmp_path: Path) -> None:
     """It is named as such."""
     log = WindowLog(tmp_path / "log", mirror=tmp_path / "mirror")
-    with pytest.raises(BadArgument, match="overlaps the folder of the log's second copy"):
+    with pytest.raises(BadArgument, match="overlaps the folder of the log's replica"):
         World().pipeline(log=log, state=_Placed(str(tmp_path / "mirror" / "state")))
