@@ -111,7 +111,7 @@ def test_a_refusal_has_copied_nothing() -> None:
         stranger.within(folder).create(name, data)
     world.far = stranger
     ours, theirs = world.sides()
-    with pytest.raises(MirrorMismatch, match="differs from its copy on the other side"):
+    with pytest.raises(MirrorMismatch, match="differs from the one on the other side"):
         world.driver()
     assert world.sides() == (ours, theirs)
 
