@@ -125,7 +125,7 @@ def _ask_log_and_sources(health: Health, locator: str, pipeline: Pipeline) -> He
         )
         health = add_last_commit(health, opened)
         if opened.refusals():
-            problems = ["Its log and its targets disagree. Run `windowed show` for the remedy."]
+            problems = ["Its log and its targets disagree. Run `windowed show` for your choices."]
         elif not opened.facts.has_windows:
             problems = ["Its log has no window yet."]
         else:

@@ -104,7 +104,7 @@ class Health:
 
     @property
     def unfollowed(self) -> dict[str, str]:
-        """The mirrored tables that the job no longer follows, each with its reason and remedy."""
+        """The mirrored tables that the job no longer follows, with the reason and what to do."""
         return {name: text for lag in self.lag.values() for name, text in lag.unfollowed.items()}
 
     @property

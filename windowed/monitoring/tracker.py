@@ -273,7 +273,7 @@ class HealthTracker(Listener):
 def _advise(error: BaseException) -> str:
     """Say what to do about a failure. The error's own message could quote a row."""
     remedy = error.public_remedy() if isinstance(error, KitError) else ""
-    remedy = remedy or "If this goes on, read the cause and its remedy in the job's output."
+    remedy = remedy or "If this goes on, read the cause and the choices in the job's output."
     return f"{remedy} The job tries again by itself."
 
 

@@ -63,7 +63,7 @@ class Original:
     has_same_input: bool
 
     def describe_loss(self) -> str:
-        """Return a sentence for each offer that lets the pipeline go on."""
+        """Return a sentence for each choice that lets the pipeline go on."""
         return (
             f"If the job that writes {self.target} still runs, it loses what this one reads, since"
             f" input {self.input} {self.action}"

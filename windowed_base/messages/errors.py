@@ -38,7 +38,7 @@
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 `windowed_base.messages.words` has the terms that a template can name.
-docs/reference/errors.md gives the cause and remedy for each code.
+docs/reference/errors.md gives the cause and the choices for each code.
 """
 
 from __future__ import annotations

@@ -79,7 +79,7 @@ class Findings:
         return not self.errors
 
     def add(self, level: Level, what: str | Exception) -> None:
-        """Add an "error" or "warning" with its remedy, or say what is "unchecked" or "ok"."""
+        """Add an "error" or "warning" with what to do, or say what is "unchecked" or "ok"."""
         text, cause = str(what), None if isinstance(what, str) else what
         if not isinstance(what, str | KitError | Warning):
             lines = [f"{type(what).__name__}: {what}", *getattr(what, "__notes__", ())]

@@ -128,7 +128,7 @@ class Lag:
         held_back: What keeps the input from reading that data and what to do about it, in full
             sentences without rows or secrets. Empty if the data only waits for its turn.
         unfollowed: The tables that the sinks have and the input should read, but no longer does.
-            Each name has the reason and the remedy, in full sentences without rows or secrets.
+            Each name has the reason and what to do, in full sentences without rows or secrets.
     """
 
     records: int | None = None

@@ -89,7 +89,7 @@ def once(
             rows, and raises an error if the retry has others. "skip" compares nothing. "write"
             always writes, for a job that first deletes or filters its own rows. Default: "stop".
             See docs/reference/once.md#comparing-the-rows.
-        adopt: The value that a refusal's message offers as a way to continue. Default: none.
+        adopt: The value that a refusal's message prints as a choice. Default: none.
         listeners: They are notified of commits, retries and failures. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
         sink_arguments: Arguments of the sink for which Spark has no option, such as

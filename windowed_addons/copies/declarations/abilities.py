@@ -35,7 +35,7 @@ class NamesTopics(SourceDeclaration):
     def may_share_topics(self, source: Location, logged_place: str) -> bool:
         """Tell whether an earlier input, whose identity had this place, may have read its topics.
 
-        If so, `copy` does not offer a second copy, because rows would be repeated.
+        If so, `copy` does not suggest a second copy, because rows would be repeated.
         """
 
 

@@ -79,7 +79,7 @@ class SourceDeclaration(Declaration, ABC):
         return Frames()
 
     def suggest_table(self, source: Location) -> str:
-        """Return a name to offer for the target's table if the user has given none."""
+        """Return a name to suggest for the target's table if the user has given none."""
         return "rows"
 
     def fall_back(self, line: CommandLine, error: BadArgument) -> CommandLine | None:
@@ -93,7 +93,7 @@ class TargetDeclaration(Declaration, ABC):
     Attributes:
         takes_several_copies: Copies with different names may add rows to one target.
         takes_raw_records: It stores the records of a topic as they are, so they are not decoded.
-        suggested_schema: The schema in an offered name, if each table must have a schema.
+        suggested_schema: The schema in a suggested name, if each table must have a schema.
     """
 
     takes_several_copies: ClassVar[bool] = False

@@ -47,7 +47,7 @@ class UsageError(CodedError):
     Args:
         reason: What is wrong, in full sentences and without passwords.
         *offers: Pairs of a purpose, such as "copy without it", and a corrected `CommandLine`.
-            The best offer comes first.
+            The best choice comes first.
     """
 
     code = BadArgument.code

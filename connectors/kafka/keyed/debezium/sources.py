@@ -29,7 +29,7 @@ def losses_of(connector: str) -> str:
     own = f"{_LOSSES[connector]}, " if connector in _LOSSES else ""
     return (
         f"with its default settings, Debezium sends no TRUNCATE, {own}and NULL for any value that"
-        " it cannot convert. If the source has any of these, see the remedies in"
+        " it cannot convert. If the source has any of these, see the settings in"
         " docs/connectors/debezium.md. Only a table's first records give this warning"
     )
 
