@@ -259,14 +259,8 @@ class _Range:
         most = csv.options.get("skipFooter") if layout.names else 0
         self._footer = footer(layout, read, end, most) if most else []
         self._end = self._footer[0].start if self._footer else end
-        # The text columns that have had a quoted empty field, and an unquoted one.
-        self._with_empty: set[str] = set()
-        self._with_null: set[str] = set()
         self._names = distinct_names(layout.names, csv.schema)
         self._types: dict[int, pyarrow.DataType | None] = dict.fromkeys(range(len(self._names)))
-        notation = Notation.from_options(csv.options)
-        is_plain = layout.syntax.sep == "," or len(self._names) == 1
-        self._converter = Converter(notation, self._evidence, is_plain, csv.guesses)
 
     def records(self) -> Iterator[Decoded]:
         schema = self._csv.schema
@@ -282,7 +276,8 @@ class _Range:
             if not can_convert(kind):
                 reason = f"CSV cannot hold the type {kind} of the column {self._names[at]!r}"
                 raise WrongColumns(reason, "declare it as string, and parse it in the transform")
-        bad, left_out = self._lines_above_header(positions)
+        builder = _RowBuilder(self._csv, self._new_converter(), positions)
+        bad, left_out = self._lines_above_header(builder)
         if self._names and (rest := self._skip_rest_of_record()):
             bad.append(rest)
         left_out += [LeftOut(r.start, "a footer", printable(r.text)) for r in self._footer]
@@ -293,13 +288,13 @@ class _Range:
         for cells in self._record_cells(typed):
             if not all(self._layout.names):
                 self._positions({at for at, c in enumerate(cells.columns) if c.null_count < len(c)})
-            yield self._convert(cells, positions)
-        if both := sorted(self._with_empty & self._with_null):
+            yield builder.convert(cells)
+        if both := sorted(builder.with_empty & builder.with_null):
             yield nothing._replace(left_out=[LeftOut(self._start, EMPTY_TEXT, n) for n in both])
 
     def infer(self) -> pyarrow.Schema:
         types = [pyarrow.null()] * len(self._names)
-        infer = partial(self._converter.infer, keeps_scale=self._csv.keeps_scale)
+        infer = partial(self._new_converter().infer, keeps_scale=self._csv.keeps_scale)
         for cells in self._record_cells(typed=()):
             found = map(infer, cells.columns, self._names)
             types = list(map(self._csv.merge_types, types, found))
@@ -307,6 +302,15 @@ class _Range:
         return pyarrow.schema(
             [(name, kind) for name, given, kind in columns if given or kind != pyarrow.null()]
         )
+
+    def _new_converter(self) -> Converter:
+        """The converter refers to this range, so the range must not keep the converter.
+
+        Such a cycle would keep the range's text in memory until the garbage collector runs.
+        """
+        notation = Notation.from_options(self._csv.options)
+        is_plain = self._layout.syntax.sep == "," or len(self._names) == 1
+        return Converter(notation, self._evidence, is_plain, self._csv.guesses)
 
     def _positions(self, filled: Collection[int]) -> list[int | None]:
         """Match the columns by name. One with neither a name nor values does not count."""
@@ -329,9 +333,7 @@ class _Range:
             raise WrongColumns(fault.reason, remedy, self._layout.header_start, fixes) from None
         return [None if at is None else present[at] for at in found]
 
-    def _lines_above_header(
-        self, positions: Sequence[int | None]
-    ) -> tuple[list[Bad], list[LeftOut]]:
+    def _lines_above_header(self, builder: _RowBuilder) -> tuple[list[Bad], list[LeftOut]]:
         syntax, bad, left_out = self._layout.syntax, [], []
         if skips := "skipRows" in self._csv.options:
             syntax = Syntax(syntax.encoding, syntax.sep, "", "", syntax.comment, multiline=False)
@@ -341,14 +343,14 @@ class _Range:
                 continue
             if is_empty(syntax.fields(line)):
                 left_out.append(LeftOut(record.start, "an empty row", line))
-            elif not skips and self._is_record(record, positions):
+            elif not skips and self._is_record(record, builder):
                 bad.append(Bad(record.start, Reason(_ABOVE_HEADER, Flaw.LATE_HEADER), line))
             else:
                 what = "a comment" if record.comment else "a title"
                 left_out.append(LeftOut(record.start, what, line))
         return bad, left_out
 
-    def _is_record(self, record: Record, positions: Sequence[int | None]) -> bool:
+    def _is_record(self, record: Record, builder: _RowBuilder) -> bool:
         """Tell whether a line fits the schema and is not a spreadsheet's padded title."""
         layout = self._layout
         data = record.text.lstrip("\ufeff").encode(layout.syntax.encoding.name, "replace")
@@ -361,7 +363,7 @@ class _Range:
         if len(filled) == len(self._names) > 2 and first_value(filled):
             return True  # even if a value does not fit
         try:
-            return len(self._convert(cells, positions).rows) > 0
+            return len(builder.convert(cells).rows) > 0
         except Ambiguous:
             return True
 
@@ -420,10 +422,26 @@ class _Range:
         for cells in chain(head, self._cells(self._start, self._end)):
             yield [(cells.columns[at], kind) for at, kind in self._types.items()]
 
-    def _convert(self, cells: Cells, positions: Sequence[int | None]) -> Decoded:
+
+class _RowBuilder:
+    """Converts the cells of one range to rows of the schema.
+
+    Attributes:
+        with_empty: The text columns that have had a quoted empty field.
+        with_null: The text columns that have had an unquoted empty field.
+    """
+
+    def __init__(self, csv: Csv, converter: Converter, positions: Sequence[int | None]) -> None:
+        self._csv = csv
+        self._converter = converter
+        self._positions = positions
+        self.with_empty: set[str] = set()
+        self.with_null: set[str] = set()
+
+    def convert(self, cells: Cells) -> Decoded:
         schema, columns = self._csv.schema, []
         reasons: dict[int, Reason] = {}
-        for field, at in zip(schema, positions, strict=True):
+        for field, at in zip(schema, self._positions, strict=True):
             if at is None:
                 columns.append(pyarrow.nulls(len(cells), field.type))
             else:
@@ -478,9 +496,9 @@ class _Range:
             return values if empty is None else pyarrow.compute.if_else(empty, kept, values)
         count = 0 if empty is None else empty.true_count
         if count and "" not in Notation.from_options(options).null_values:
-            self._with_empty.add(name)
+            self.with_empty.add(name)
         if cells.columns[at].null_count > count:
-            self._with_null.add(name)
+            self.with_null.add(name)
         return values
 
 
