@@ -49,6 +49,10 @@ def _copy_all(folder, targets):
         ["copy", f"{name}/", target, "--table", f"from_{name}"]
         for name, target in product(FORMATS, targets)
     ]
+    assert _run_without_pandas(folder, lines).count("2 records read") == len(lines)
+
+
+def _run_without_pandas(folder, lines):
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, json.dumps(lines)],
         cwd=folder,
@@ -58,7 +62,7 @@ def _copy_all(folder, targets):
         check=False,
     )
     assert done.returncode == 0, done.stderr
-    assert done.stdout.count("2 records read") == len(lines)
+    return done.stdout
 
 
 @pytest.mark.slow
@@ -68,3 +72,11 @@ def test_no_format_imports_pandas_on_its_way_into_a_database_file(tmp_path):
 
 def test_no_format_imports_pandas_on_its_way_into_postgresql(tmp_path, postgresql_url):
     _copy_all(tmp_path, [postgresql_url])
+
+
+@pytest.mark.slow
+def test_a_large_append_to_duckdb_does_not_import_pandas(tmp_path):
+    (tmp_path / "csv").mkdir()
+    (tmp_path / "csv/a.csv").write_text("id,note\n" + "".join(f"{n},x\n" for n in range(20_000)))
+    words = ["copy", "csv/", "duckdb:///shop.duckdb", "--table", "notes"]
+    assert "20,000 records read" in _run_without_pandas(tmp_path, [words])

@@ -27,7 +27,7 @@ class DuckDbLoader(Loader):
     """Lets DuckDB read Arrow: 6.7 million rows/s, compared with 58,000 through executemany."""
 
     _sessions: DuckDbSessions
-    _has_appended = False
+    _has_appended_few = False
 
     def read_pieces(
         self, connection: Connection, query: str, size: int = ROWS_PER_PIECE
@@ -63,15 +63,15 @@ class DuckDbLoader(Loader):
     def _relation_to_append(
         self, connection: Connection, rows: pyarrow.Table
     ) -> AbstractContextManager[str]:
-        """Send the first small append as a bare stream, which DuckDB can read only once.
+        """Send a bare stream, which DuckDB can read only once, unless small appends repeat.
 
         For any other form of Arrow, DuckDB imports pyarrow.dataset and with it pandas. That is a
-        quarter of the time of a job with one small window.
+        quarter of the time of a job with one small window. A large append is as fast either way.
         """
-        is_first = not self._has_appended
-        self._has_appended = True
-        if not is_first or rows.num_rows > _ROWS_IN_PLACE_MAX:
-            return self.relation(connection, rows)
+        if rows.num_rows <= _ROWS_IN_PLACE_MAX:
+            if self._has_appended_few:
+                return self.relation(connection, rows)
+            self._has_appended_few = True
         self._sessions.memory_limit.adjust(connection.connection.driver_connection)
         return _registered(connection, rows.__arrow_c_stream__())
 
