@@ -173,7 +173,8 @@ class JdbcSink(
             returns a dict with a frame for each. All are written in one transaction.
         evolve: What to do with columns that the table lacks: "fail" or "add_columns". "widen" adds
             them too, widens narrower columns, and lets `overwrite()` replace the columns. Default:
-            "fail", but "widen" when a copy writes to a table that a copy has created.
+            "fail", but "widen" when a pipeline without a transform writes to a table that such a
+            pipeline has created.
         load: How rows leave Spark. "driver" sends them through this process. "executors" uses a
             staging table on PostgreSQL, MySQL and MariaDB, and otherwise `spool`. "auto" (default)
             chooses by the window's size. See docs/connectors/sql.md#large-loads.
@@ -201,7 +202,7 @@ class JdbcSink(
             docs/reference/types.md#rounding.
         table_names: With `{topic}` or `{table}`, a dict of other names for some frames' tables.
         other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
-            be from elsewhere, in a copy, truncation or migration. Default: the run asks.
+            be from elsewhere, in a full copy, truncation or migration. Default: the run asks.
         max_connections: How many of a cluster's tasks load a staging table. With 0, and in a local
             session, each of the frame's own tasks does, which saves a shuffle. Default: 8.
 
@@ -547,7 +548,7 @@ class JdbcSink(
         return not self._connections.run(is_view, reads=True)
 
     def announce(self, window: Window, news: SinkNews) -> None:
-        """Learn the window's copies, and the migrations that `prepare` must follow."""
+        """Learn the window's full copies, and the migrations that `prepare` must follow."""
         run = self._opened()
         if news.copies:
             # The end of a copy is also noted for tables in other modes.

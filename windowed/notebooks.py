@@ -27,7 +27,7 @@ def run_command(pipeline: Pipeline, command: str) -> int:
     Example:
         >>> from windowed.testing import ListSink, RowsInput
         >>> words = RowsInput([[("to",)]], schema="word string")
-        >>> pipeline = Pipeline("copy", inputs={"w": words}, sinks={"out": ListSink()}, log="log")
+        >>> pipeline = Pipeline("load", inputs={"w": words}, sinks={"out": ListSink()}, log="log")
         >>> status = run_command(pipeline, "adopt w --from end")  # doctest: +ELLIPSIS
         Dry run, nothing was changed...
     """

@@ -318,15 +318,15 @@ class Pipeline:
         >>> from windowed.testing import ListSink, RowsInput
         >>> sink = ListSink()
         >>> pipeline = Pipeline(
-        ...     "copy",
+        ...     "load",
         ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
         ...     sinks={"out": sink},
-        ...     log="copy.log",
+        ...     log="load.log",
         ... )
         >>> pipeline.run(progress=False).windows_run
         2
         >>> print(pipeline.run(progress=False))
-        copy: nothing new
+        load: nothing new
         >>> [row["word"] for row in sink.rows]
         ['to', 'be']
     """
@@ -543,10 +543,10 @@ class Pipeline:
             >>> from windowed.testing import ListSink, RowsInput
             >>> sink = ListSink()
             >>> pipeline = Pipeline(
-            ...     "copy",
+            ...     "load",
             ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
             ...     sinks={"out": sink},
-            ...     log="copy.log",
+            ...     log="load.log",
             ... )
             >>> with pipeline.open(None) as run:
             ...     while window := run.next():

@@ -205,11 +205,11 @@ class Listener:
         >>> from windowed.testing import ListSink, RowsInput
         >>> sink = ListSink()
         >>> pipeline = Pipeline(
-        ...     "copy",
+        ...     "load",
         ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
         ...     transform=lambda words: words,
         ...     sinks={"out": sink},
-        ...     log="copy.log",
+        ...     log="load.log",
         ... )
         >>> class Announce(Listener):
         ...     def held(self, window, sink):

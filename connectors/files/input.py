@@ -128,9 +128,9 @@ class FileInput(
             the log, and widened when later values need it.
         options: The format's options under Spark's names, such as {"dateFormat": "dd/MM/yyyy"}.
         evolve: What to do with a file that has other columns than the schema. "fail" stops, and
-            is the default unless a copy's target takes new columns. "ignore_extra" leaves extra
-            columns out, "allow_missing" fills missing ones with NULL, and "any" does both.
-            "add_columns" and "widen" add extra columns and fill missing ones.
+            is the default unless the pipeline has no transform and its target takes new columns.
+            "ignore_extra" leaves extra columns out, "allow_missing" fills missing ones with NULL,
+            and "any" does both. "add_columns" and "widen" add extra columns and fill missing ones.
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that a window may set aside before the run stops. The driver

@@ -232,7 +232,7 @@ class NoRecordMatches(KitError):
 
 
 class ChangesInDoubt(KitWarning):
-    """Debezium's events may not say all that a copy needs to equal its source."""
+    """Debezium's events may not say all that a mirror needs to equal its source."""
 
 
 class TransactionOpen(KitWarning):
@@ -248,7 +248,7 @@ class GroupUnknown(KitWarning):
 
 
 class EarlierRowsMissing(KitWarning):
-    """A copy starts from a group's offsets, but its table lacks the rows from before them."""
+    """A job starts from a group's offsets, but its table lacks the rows from before them."""
 
 
 class NothingMatches(KitWarning):

@@ -81,7 +81,7 @@ class SlowKeySearch(KitWarning):
 
 
 class MigrationFollowed(KitWarning):
-    """A column of the table was added, dropped, renamed or widened. No copy is needed."""
+    """A column of the table was added, dropped, renamed or widened. No full copy is needed."""
 
 
 def rows_changed(name: str, table: str, commit: Commit, count: int, key: Sequence[str]) -> KitError:

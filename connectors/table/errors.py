@@ -77,7 +77,7 @@ class CopiedAgain(KitWarning):
 
 
 class MigrationFollowed(KitWarning):
-    """A column of the source has another name, a wider type or a default. No copy is needed."""
+    """A source column has another name, a wider type or a default. No full copy is needed."""
 
 
 class HistoryIncomplete(KitWarning):

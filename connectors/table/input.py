@@ -133,8 +133,8 @@ class TableInput(
     """Reads a table or query: its new and changed rows by a cursor column, or else all rows.
 
     With a cursor, the position is the (cursor, key) of the last row, so rows with equal cursors are
-    neither repeated nor lost. A window's rows are recorded in the log, and a replay reads that
-    copy. Every insert and update must raise the row's cursor. Deletes are not seen, and of several
+    neither repeated nor lost. A window's rows are recorded in the log, and a replay reads them
+    there. Every insert and update must raise the row's cursor. Deletes are not seen, and of several
     updates between two windows only the last is. docs/connectors/table_input.md lists the
     assumptions.
 
@@ -177,9 +177,9 @@ class TableInput(
         max_connections: The connections on which a cluster reads a large full load from PostgreSQL:
             one for the driver, and the others for tasks. Default: 5. Spark's speculative execution
             may open more. With 1, the driver reads alone.
-        epoch_unit: "s", "ms", "us" or "ns", for a copy of SQLite's date and time columns that hold
-            numbers since 1970. Default: they stay numbers. If you add it to an existing copy with a
-            cursor, start the copy over.
+        epoch_unit: "s", "ms", "us" or "ns", for SQLite's date and time columns that hold numbers
+            since 1970, in a pipeline without a transform. Default: they stay numbers. If you add it
+            to an existing job with a cursor, start the job over.
         exclude_columns: Patterns of columns that are not read, as COLUMN or TABLE.COLUMN. A cursor
             and its key are still read and recorded, but not passed on.
         rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.

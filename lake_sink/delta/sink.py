@@ -71,19 +71,21 @@ class DeltaSink(LakeSink, WritesFiles):
             default, "auto", uses the driver for small windows, and for merges in a local session.
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
-            Default: "fail", but a table that a copy has created follows its source.
+            Default: "fail", but a table that a pipeline without a transform has created follows
+            its source.
         compact_every: Join small data files after every so many windows, with or without the
             upkeep. Through Spark, it runs `OPTIMIZE` on the whole table. Default: see `upkeep`.
         upkeep: Whether to join small files, and to delete this sink's old files and the table's
-            history after the retention. Default: only in a table that this copy has created; in
-            others, only the expired part of the transaction log is deleted. False deletes nothing.
+            history after the retention. Default: only in a table that this pipeline has created,
+            if it has no transform; in others, only the expired part of the transaction log is
+            deleted. False deletes nothing.
         retention_s: Seconds for which past commits stay readable. It is stored in the table,
             and makes True the default of `upkeep`. Default: the table's own, or else 7 days.
         storage_options: The endpoint and credentials of an object store; see
             docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
-            be from elsewhere, in a copy, truncation or migration. Default: the run asks.
+            be from elsewhere, in a full copy, truncation or migration. Default: the run asks.
         table_names: With `{table}` or `{topic}`, a dict of other names for some frames' tables.
 
     Raises:

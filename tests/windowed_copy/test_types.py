@@ -32,7 +32,7 @@ def test_a_code_that_was_guessed_to_be_a_number_becomes_text_by_one_command(copy
 def test_sqlites_epoch_numbers_become_times_as_the_run_advises(copy):
     ask(APP, "CREATE TABLE t (id integer PRIMARY KEY AUTOINCREMENT, made datetime)")
     line = f"{APP} {LITE} --table t --cursor id"
-    for option, advice in [("", "-s epoch_unit=s"), ("-s epoch_unit=s", "start the copy over")]:
+    for option, advice in [("", "-s epoch_unit=s"), ("-s epoch_unit=s", "start the job over")]:
         ask(APP, "INSERT INTO t (made) VALUES (1767351600)")
         copy(f"{line} {option}")
         assert advice in copy.said

@@ -287,7 +287,7 @@ def _open_as(opened: Opened, name: str, known_as: str) -> None:
 _COPIED = (
     "What is there counts as new data and would be read. If everything was read before it was"
     " copied, pass --from end. To read all of it, pass --from beginning. Otherwise point the input"
-    " at its old location, run until it is drained, and then adopt the copy with --from end."
+    " at its old location, run until it is drained, and then adopt the new one with --from end."
 )
 
 

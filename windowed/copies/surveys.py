@@ -284,7 +284,7 @@ class Survey(Evidence):
         for sink in self._facts.sinks:
             for target in self._find_filled_targets(sink.name) or ():
                 if (surplus := (target.count_rows() or 0) - records) > 0:
-                    yield f"{target.label} has {rows_text(surplus)} more than the copy has read"
+                    yield f"{target.label} has {rows_text(surplus)} more than the job has read"
 
 
 def can_start_over(components: Components) -> bool:

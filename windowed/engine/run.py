@@ -144,11 +144,11 @@ class Run:
         >>> from windowed.testing import ListSink, RowsInput
         >>> sink = ListSink()
         >>> pipeline = Pipeline(
-        ...     "copy",
+        ...     "load",
         ...     inputs={"words": RowsInput([[("to",)], [("be",)]], schema="word string")},
         ...     transform=lambda words: words,
         ...     sinks={"out": sink},
-        ...     log="copy.log",
+        ...     log="load.log",
         ... )
         >>> run = pipeline.start(None, until=forever())
         >>> run.stop()

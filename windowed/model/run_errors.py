@@ -194,7 +194,7 @@ class RowsWereDeleted(KitWarning):
 
 
 class QueryChanged(KitWarning):
-    """A copy replaces rows with those of another query, which may read other tables."""
+    """A job replaces rows with those of another query, which may read other tables."""
 
 
 class RedoUnfinished(KitWarning):
@@ -226,4 +226,4 @@ class ReadDifferently(KitWarning):
 
 
 class TopicsMixed(KitWarning):
-    """A copy writes the records of several topics to a table that is named after one of them."""
+    """A job writes the records of several topics to a table that is named after one of them."""

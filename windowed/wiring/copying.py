@@ -41,7 +41,9 @@ class Copy:
 
     def __init__(self, components: Components) -> None:
         if components.store is not None:
-            allowed = "A copy has no state. Pass transform= to the Pipeline, or remove state="
+            allowed = (
+                "A pipeline without a transform has no state. Pass transform=, or remove state="
+            )
             raise BadArgument(argument="transform", value=None, allowed=allowed)
         for name, source in dimensions_of(components.inputs).items():
             allowed = f"Only a transform needs it. Remove it from input {name}, or pass transform="

@@ -27,7 +27,7 @@ class Original:
     Attributes:
         schema: The table's columns.
         key: The names of its key columns.
-        rows: Reads all present rows in pieces. It is None while the mirror's copy is unfinished.
+        rows: Reads all present rows in pieces. It is None while the full copy is unfinished.
         changed: Yields the keys of all changes so far that the mirror may have lacked when it was
             read. A truncation has NULL as its key, and a change without a key as its number.
     """
@@ -62,7 +62,7 @@ class FeedsMirror(Ability):
 
     @merged
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
-        """Return each frame's copy and migration, from the plan alone. May precede `read`.
+        """Return each frame's full copy and migration, from the plan alone. May precede `read`.
 
         A frame with a migration, or whose copy begins or ends, is never left out as idle, and has
         the columns of the plan's time. A copy whose rows are skipped must not be named.
@@ -86,7 +86,7 @@ class MirrorsChanges(Ability):
 
     @merged
     def follows_migrations(self, table: str | None) -> bool:
-        """Tell whether one of `tables`, or the sole table, needs no new copy after a `Migration`.
+        """Tell whether one of `tables`, or the sole table, needs no full copy after a `Migration`.
 
         It may still refuse one that its settings forbid. Changes nothing.
         """

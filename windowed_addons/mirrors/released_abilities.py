@@ -15,7 +15,7 @@ from windowed_base.model.window import Window
 
 
 class ReportsNews(Ability):
-    """The part of `FeedsMirror` that reports copies and migrations."""
+    """The part of `FeedsMirror` that reports full copies and migrations."""
 
     @required
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
@@ -23,7 +23,7 @@ class ReportsNews(Ability):
 
 
 class FollowsSource(Ability):
-    """The part of `MirrorsChanges` that follows copies and migrations."""
+    """The part of `MirrorsChanges` that follows full copies and migrations."""
 
     @required
     def follows_migrations(self, table: str | None) -> bool:

@@ -282,19 +282,20 @@ class InputContext:
         pipeline: The pipeline's name. With `log_id`, it can name what the input owns at its source.
         log_id: The id of the window log. It is durable before a plan if `limits_deliveries`.
         is_copy: True in a run without a transform.
-        target: `target()` describes where a copy writes this input's rows, and may ask a database.
-            With a transform, it knows nothing.
+        target: `target()` describes where a pipeline without a transform writes this input's
+            rows, and may ask a database. With a transform, it knows nothing.
         target_of: `target_of(frame)` is the same for one of several frames.
         follows_migrations: `follows_migrations(frame)` is True if a `Migration` of that frame needs
-            no new copy, because no transform comes between and all of its sinks follow it.
+            no full copy, because no transform comes between and all of its sinks follow it.
         keeps_history: True if some sink has the mode `history`.
         only_appends: True if every sink has the mode `append`, so that no row is replaced.
         last_window_wins: True if some sink may replace a key's row with an older one that is read
             later, as `upsert` does without `order_by`.
         only_upserts: True if there is no state and every sink has the mode `upsert` or
             `apply_changes`, so that no row counts twice if it is read again.
-        needs_idle_frames: False in a copy that names its tables after the frames. Frames without
-            rows then cost time and are not needed, and neither are their columns.
+        needs_idle_frames: False in a pipeline without a transform that names its tables after the
+            frames. Frames without rows then cost time and are not needed, and neither are their
+            columns.
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
             neither state nor `keep`. A replay may then give other rows than the first read.
         loads_on_demand: True for a dimension that is planned only when another input has rows. It

@@ -53,7 +53,8 @@ class ReadsBatches(Ability):
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
         """Offer the rows of `read` as batches that are fetched while they are used, or return None.
 
-        A copy without Spark asks for them, unless the input `sets_aside`. Their order may vary.
+        A pipeline without a transform and without Spark asks for them, unless the input
+        `sets_aside`. Their order may vary.
         The iterator does nothing until it is used, and may be closed early; `read` then follows.
         It also follows if the iterator raises NeedsWhole.
         """
@@ -271,7 +272,7 @@ class ReadsTopics(Ability):
     def mixes(self, name: str) -> bool:
         """Tell whether its one frame has a topic of this name among others. May precede `open`.
 
-        A copy warns if a table of that name would get them all.
+        A pipeline without a transform warns if a table of that name would get them all.
         """
 
     @required

@@ -214,11 +214,12 @@ class SinkContext:
     `redo` is the number of the redo of past windows that has opened the sink, or else 0. Its staged
     rows must be kept apart from those of a run, which may go on beside it.
 
-    `log_storage` is that of a pipeline's log, where the kit's sinks note the keys of a copy.
+    `log_storage` is that of a pipeline's log, where the kit's sinks note the keys of a full copy.
 
     `protection` is the pipeline's argument. `find_source` returns the database from which a
-    copy fills one of `tables`, or for None the sole target. With `starts_over`, `target_columns`
-    and `preflight` answer for the target as it will be once it is cleared.
+    pipeline without a transform fills one of `tables`, or for None the sole target. With
+    `starts_over`, `target_columns` and `preflight` answer for the target as it will be once it is
+    cleared.
     """
 
     pipeline: str

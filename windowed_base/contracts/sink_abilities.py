@@ -51,7 +51,7 @@ class RollsUp(Ability):
 
 
 class KnowsColumns(Ability):
-    """A sink that tells the input of a copy which types its target has."""
+    """A sink that tells the input of a pipeline without a transform which types its target has."""
 
     @required
     def target_columns(self, table: str | None) -> TargetColumns:

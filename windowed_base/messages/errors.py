@@ -516,7 +516,7 @@ class HistoryInDoubt(KitWarning):
 
 
 class ColumnBecomesText(KitWarning):
-    """A column of a copy becomes text, because no other type holds all of its values."""
+    """A column of a target becomes text, because no other type holds all of its values."""
 
     @classmethod
     def of(cls, target: str, column: str, before: object, remark: str = "") -> ColumnBecomesText:
@@ -529,7 +529,7 @@ class ColumnBecomesText(KitWarning):
 
 
 class TableEmptied(KitWarning):
-    """A copy of many tables has emptied one of them, because its source table has no rows."""
+    """A load of many tables has emptied one of them, because its source table has no rows."""
 
 
 class NothingExcluded(KitWarning):

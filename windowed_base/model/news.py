@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class TableCopy:
-    """A copy of a whole table. Each window from its first to its last names it, even without rows.
+    """A full copy of a table. Each window from its first to its last names it, even without rows.
 
     Every key that the source has at the copy's end is in a row of these windows, at `position` or
     later. A copy that some window does not name is given up, and removes nothing.

@@ -41,7 +41,7 @@ class SinkIdentity:
     def spellings(self) -> tuple[str, str]:
         """The texts that count as this mode.
 
-        `upsert` and `apply_changes` keep the same table for the same key. A copy of a topic may
+        `upsert` and `apply_changes` keep the same table for the same key. A load of a topic may
         have begun with the first, and goes on with the second.
         """
         name, by, rest = self.mode.partition(" by ")
@@ -111,7 +111,7 @@ class TargetState:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class TargetColumns:
-    """What an input that would guess its columns may know of the target of a copy.
+    """What an input that would guess its columns may know of its target, without a transform.
 
     Attributes:
         types: The target's present columns, with the type that each takes unchanged. It is empty

@@ -102,7 +102,7 @@ class ChangeInput(
     """Copies tables of PostgreSQL 14 or later, and then reads their inserts, updates and deletes.
 
     A window has a frame for each table, and ends at a commit of the source. Its rows are recorded
-    in the log, and a replay reads that copy. docs/connectors/change_input.md describes the frames
+    in the log, and a replay reads them there. docs/connectors/change_input.md describes the frames
     and the server's settings.
 
     Args:
@@ -121,8 +121,8 @@ class ChangeInput(
         publication: A publication to use. It is created if it is missing, but never altered, so an
             administrator must add each new table to it. Default: the input creates its own, and
             keeps it equal to the tables.
-        max_records_per_window: The most rows of a copy in a window, and about the most changes.
-            A larger transaction still comes whole. Default: 1,000,000.
+        max_records_per_window: The most rows of a full copy in a window, and about the most
+            changes. A larger transaction still comes whole. Default: 1,000,000.
         max_bytes_per_window: The same for the rows' size. Default: 64 MiB.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
         on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
@@ -321,7 +321,7 @@ class ChangeInput(
         return False
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
-        """Fetch and record the next transactions, and the next rows of a copy.
+        """Fetch and record the next transactions, and the next rows of a full copy.
 
         The first plan of a run also creates the publication and the slot if they are missing.
         """
@@ -527,7 +527,7 @@ class ChangeInput(
         return RecordCounts(set_aside=self._aside.count)
 
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
-        """Return the migrations and copies that the plan has logged."""
+        """Return the migrations and full copies that the plan has logged."""
         name = self._open_context.name
         skipped = {skip.part for skip in skips if skip.input == name}
         for frame in sorted(skipped):

@@ -62,7 +62,10 @@ def test_no_frame_is_dropped_and_no_sink_is_guessed(tmp_path, use):
         (copy({"a": rows()}, {"a": ListSink(), "a_rejects": ListSink()}), "sets no records aside"),
         (copy(two, {"left": ListSink()}), "nothing would take the rows of right"),
         (copy(two, {"left": ListSink(), "out": ListSink()}), "Call it one of left, right"),
-        (copy({"lines": rows()}, {"out": ListSink()}, state=state), "A copy has no state"),
+        (
+            copy({"lines": rows()}, {"out": ListSink()}, state=state),
+            "without a transform has no state",
+        ),
     ):
         with pytest.raises(BadArgument, match=text):
             getattr(made, use)()

@@ -278,7 +278,7 @@ class Time(_FirstFit):
                 " as times."
             )
         if column.may_be_mixed and column.stored in (_INTEGER, _DOUBLE):
-            return "is a number in the target. To copy it as times, start the copy over."
+            return "is a number in the target. To copy it as times, start the job over."
         return f"has values that do not look like times in the epoch_unit {self.epoch_unit}."
 
     def _counts_only_to_1970(self, column: Column) -> bool:

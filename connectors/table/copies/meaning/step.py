@@ -130,7 +130,7 @@ class Meanings(ConversionStep):
                 by_effect[effect].append(field.name)
         for effect, names in by_effect.items():
             source = table or "the query"
-            tell(f"The copy of {source} has {', '.join(names)} as text that {effect}.", logger)
+            tell(f"The target of {source} has {', '.join(names)} as text that {effect}.", logger)
 
 
 @dataclass(frozen=True, slots=True)

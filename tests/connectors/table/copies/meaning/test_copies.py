@@ -279,8 +279,8 @@ def test_what_cannot_agree_is_said_once(copy, capsys):
     copy.run("CREATE TYPE size AS ENUM ('s', 'm'); ALTER TABLE t ADD fit size, ADD took interval")
     copy.run(UPDATE.format("1"))
     assert [line for line in capsys.readouterr().err.splitlines() if "as text" in line] == [
-        "The copy of t has fit as text that sorts by the alphabet and not in the enum's order.",
-        "The copy of t has took as text that does not sort or add up as time does.",
+        "The target of t has fit as text that sorts by the alphabet and not in the enum's order.",
+        "The target of t has took as text that does not sort or add up as time does.",
     ]
 
 
