@@ -8,7 +8,7 @@ import hashlib
 import statistics
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from importlib import resources
 from typing import TYPE_CHECKING, Any
@@ -35,16 +35,17 @@ if TYPE_CHECKING:
 BARS = 80
 _LIVE_WINDOWS = 10
 
-# The steps that have a colour of their own. All others are summed up as "other".
+# What the page calls the steps of `WindowMetrics.seconds`. The rest are summed up as "other".
 STEPS = {
-    "plan": "listing the sources",
-    "log": "writing the plan to the log",
-    "read": "reading the inputs",
-    "transform": "your transform function",
-    "stage": "computing the rows and moving them to the sinks",
-    "hold": "the sinks' commits",
-    "other": "verifying, publishing, checkpoints and purging",
+    "plan": "finding new data",
+    "log": "writing the log",
+    "read": "reading",
+    "transform": "transforming",
+    "stage": "computing and writing rows",
+    "hold": "committing",
+    "other": "other work",
 }
+_OTHER_WORK = "verifying, publishing, checkpoints and purging"
 
 
 def render_live(health: Health, events: Iterable[Event]) -> str:
@@ -127,8 +128,9 @@ def _speed(status: Status) -> Verdict:
         return Verdict("plain", "Unknown", "No window has been measured.")
     step = max(steps, key=steps.__getitem__)
     median_s = statistics.median(window.elapsed_s for window in windows)
+    name = f"{STEPS[step]} ({_OTHER_WORK})" if step == "other" else STEPS[step]
     detail = (
-        f"Slowest step: {step} ({STEPS[step]}), with {steps[step] / total_s:.0%} of the time in"
+        f"Slowest step: {name}, with {steps[step] / total_s:.0%} of the time in"
         f" the last {count_text(len(windows), 'window')}."
     )
     return Verdict("plain", f"{span_text(median_s)} per window", detail)
@@ -148,24 +150,38 @@ def _by_step(windows: Iterable[WindowMetrics]) -> dict[str, float]:
 
 @dataclass(frozen=True)
 class _Chart:
-    """Stacked bars. Each has a label, and a value for each series; "" is an unnamed series."""
+    """Stacked bars. Each has a label, and a value for each series; "" is an unnamed series.
+
+    A bar without values was not measured. `legend` has the words for each named series.
+    """
 
     title: str
     bars: Sequence[tuple[str, Mapping[str, float]]]
     text: Callable[[Any], str] = _number_text
-    legend: Sequence[str] = ()
+    legend: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def top(self) -> float:
         return max(sum(values.values()) for _, values in self.bars)
+
+    @property
+    def why_empty(self) -> str:
+        """The sentence that stands in place of the bars if none of them has a height."""
+        measured = sum(1 for _, values in self.bars if values)
+        windows = f"the last {count_text(len(self.bars), 'window')}"
+        if not measured:
+            return f"No data: this was not measured in {windows}."
+        if measured < len(self.bars):
+            return f"Zero in {measured} of {windows}, and not measured in the rest."
+        return f"Zero in {windows}."
 
 
 def _charts(status: Status) -> list[_Chart]:
     windows = [(f"window {window.window_id}", window) for window in status.windows[-BARS:]]
     if not windows:
         return []
-    seconds = [(label, _by_step([window])) for label, window in windows]
-    charts = [_timeline(status), _Chart("Seconds by step", seconds, span_text, list(STEPS))]
+    seconds = [(label, _by_step([window]) if window.seconds else {}) for label, window in windows]
+    charts = [_timeline(status), _Chart("Time per window, by step", seconds, span_text, STEPS)]
     known: dict[tuple[str, Callable[[Any], str]], dict[int, dict[str, float]]] = defaultdict(dict)
     for number, (_, window) in enumerate(windows):
         for title, text, value in _figures(window):
@@ -174,10 +190,19 @@ def _charts(status: Status) -> list[_Chart]:
     for (title, text), values in known.items():
         bars = [(label, values.get(number, {})) for number, (label, _) in enumerate(windows)]
         charts.append(_Chart(title, bars, text))
+    for name in _list_inputs_without_lag([window for _, window in windows]):
+        charts.append(_Chart(f"Lag of input {name}", [(label, {}) for label, _ in windows]))
     if any(window.set_aside for _, window in windows):
         aside = [(label, {"": window.set_aside}) for label, window in windows]
         charts.append(_Chart("Rows set aside", aside))
     return charts
+
+
+def _list_inputs_without_lag(windows: Sequence[WindowMetrics]) -> list[str]:
+    """Return the inputs whose lag was unknown after each of the windows."""
+    lags = [(name, lag) for window in windows for name, lag in window.lag.items()]
+    known = {name for name, lag in lags if not isinstance(lag, UnknownLag)}
+    return sorted({name for name, _ in lags} - known)
 
 
 def _figures(window: WindowMetrics) -> Iterable[tuple[str, Callable[[Any], str], float | None]]:
@@ -186,7 +211,7 @@ def _figures(window: WindowMetrics) -> Iterable[tuple[str, Callable[[Any], str],
             continue
         yield f"Lag of input {name}, in time", span_text, lag.seconds
         yield f"Lag of input {name}, in records", _number_text, lag.records
-        yield f"Lag of input {name}", size_text, lag.bytes
+        yield f"Lag of input {name}, in bytes", size_text, lag.bytes
     yield "Rows read", _number_text, window.rows
     yield "Lines left out", _number_text, window.left_out or None
     yield "Duplicates dropped", _number_text, window.duplicates or None
@@ -211,4 +236,4 @@ def _timeline(status: Status) -> _Chart:
     for event in events:
         bars[(event.time - start) // period][1][series[event.kind]] += 1
     title = f"Windows over time, per {span_text(period.total_seconds())}"
-    return _Chart(title, bars, legend=list(series.values()))
+    return _Chart(title, bars, legend={name: name for name in series.values()})

@@ -163,7 +163,7 @@ def _judge_check(status: Status) -> Verdict | None:
     if health.is_running or not status.report:
         return None
     if status.refusal:
-        return Verdict("bad", "Refuses to start", "The reason and the remedy are below.")
+        return Verdict("bad", "Refuses to start", "The error below says why, and what to do.")
     if not health.is_well:
         return None
     if status.problems:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import secrets
 import shutil
 from html.parser import HTMLParser
@@ -125,9 +126,58 @@ def test_the_slowest_step_growing_lag_and_rejects_are_named():
     slow = lines_of(HISTORY)[0] | {"seconds": {"stage": 1, "hold": 3}, "set_aside": 9}
     rewrite_history(slow | {"lag": {"lines": {"records": None, "bytes": n}}} for n in range(30))
     text = show().text
-    assert "4 s per window Slowest step: hold (the sinks' commits), with 75%" in text
+    assert "4 s per window Slowest step: committing, with 75%" in text
     assert "Rows set aside 9" in text
     assert "It grew over the last 20 windows" in text
+
+
+def show_windows(*changes):
+    """Return the page of a job that has one window for each of these changes to a real one."""
+    run()
+    window = lines_of(HISTORY)[0]
+    rewrite_history(window | change for change in changes)
+    return show()
+
+
+@pytest.mark.parametrize(
+    ("step", "words"),
+    [
+        ("plan", "finding new data"),
+        ("stage", "computing and writing rows"),
+        ("hold", "committing"),
+        ("purge", "other work"),
+    ],
+)
+def test_a_step_is_shown_in_plain_words_and_not_by_its_stored_name(step, words):
+    page = show_windows({"seconds": {step: 3}})
+    tooltips = "\n".join(value for name, value in page.attributes if name == "title")
+    charts = page.text.partition("Slowest step: ")[2].partition("Positions")[0]
+    assert charts.startswith(words)
+    assert words in charts.partition("Time per window, by step")[2]
+    assert f"\n{words} 3 s" in tooltips
+    assert not re.search(r"\b(plan|stage|hold)\b", charts + tooltips)
+
+
+NO_LAG = {"lag": {"lines": {"records": None, "bytes": 0}}}
+UNKNOWN_LAG = {"lag": {"lines": {"records": None, "bytes": None, "unknown": True}}}
+
+
+@pytest.mark.parametrize(
+    ("windows", "title", "sentence"),
+    [
+        ([NO_LAG, NO_LAG], "Lag of input lines, in bytes", "Zero in the last 2 windows."),
+        ([NO_LAG, UNKNOWN_LAG], "Lag of input lines, in bytes", "Zero in 1 of the last 2 windows"),
+        ([UNKNOWN_LAG] * 2, "Lag of input lines", "No data: this was not measured in the last 2"),
+        ([{"seconds": {}}] * 2, "Time per window, by step", "No data: this was not measured"),
+    ],
+    ids=["zero", "partly measured", "unknown lag", "no times"],
+)
+def test_a_chart_without_bars_says_why(windows, title, sentence):
+    page = show_windows(*windows)
+    assert f"{title} {sentence}" in page.text
+    plots = [value for name, value in page.attributes if name == "aria-label"]
+    assert not [plot for plot in plots if plot.startswith(f"{title}:")]
+    assert "Rows read: at most 2" in plots
 
 
 def test_a_missing_source_is_reported_with_the_recorded_lag():
@@ -146,7 +196,7 @@ def test_an_unreachable_sink_replaces_a_healthy_page(monkeypatch):
     show()
     monkeypatch.setattr(JdbcSink, "held", held)
     text = show(status=1).text
-    for words in ("Health Check incomplete", "ConnectionError: no route", "Seconds by step"):
+    for words in ("Health Check incomplete", "ConnectionError: no route", "by step"):
         assert words in text
 
 
@@ -162,7 +212,7 @@ def test_a_log_in_a_database_takes_its_history_from_a_listener():
     assert "add --history FILE" in text
     assert "Newest windows in the log" in text
     text = show("--history", "events", log=log).text
-    assert "Seconds by step" in text
+    assert "Time per window, by step" in text
     assert "Health Last run succeeded" in text
 
 
