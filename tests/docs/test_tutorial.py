@@ -1,6 +1,7 @@
 """docs/start/tutorial.md works from its first step to its last, and prints what it shows."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -10,25 +11,38 @@ from tests.docs.terminal import BLOCK, follow, matches, saving, shell
 from tests.machine import need_java
 from windowed.testing.services.standing import stop
 
+TUTORIAL = (DOCS / "start/tutorial.md").read_text()
+# How Python, the JVM, Spark and the kit begin a warning. A count such as "0 warnings" is none.
+WARNING = re.compile(r"(?im)^.*(?:warning|\bwarn)\b.*$")
 
-def test_every_step_prints_what_the_page_shows(postgresql, tmp_path, monkeypatch):
+
+def test_every_step_prints_its_output_and_no_warning(postgresql, tmp_path, monkeypatch, capsys):
     """The page starts its own server. The fixture installs the programs."""
     need_java()
     monkeypatch.chdir(tmp_path)
     programs = postgresql.program.parent
     monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
     try:
-        follow((DOCS / "start/tutorial.md").read_text())
+        follow(TUTORIAL)
     finally:
         stop(tmp_path / ".services")
     assert "Last run succeeded" in Path("status.html").read_text()
+    printed = capsys.readouterr().out + Path("job.out").read_text()
+    assert WARNING.findall(printed) == []
+    assert "warnings summary" not in printed
+
+
+def test_the_install_line_keeps_out_the_pandas_of_which_pyspark_warns():
+    """The steps run in the tests' own environment, which has this bound from the extra `dev`."""
+    [line] = re.findall(r"(?m)^pip install .*", TUTORIAL)
+    assert '"pandas<3"' in line
 
 
 @pytest.mark.slow
 def test_the_unit_test_loads_without_the_servers_url(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("POSTGRESQL_URL", raising=False)
-    blocks = BLOCK.findall((DOCS / "start/tutorial.md").read_text())
+    blocks = BLOCK.findall(TUTORIAL)
     files = "".join(saving(code) for language, code in blocks if language == "python")
     shell(f"{files}python test_totals.py")
 
