@@ -41,7 +41,7 @@ _USER_FILES = ("spark-defaults.conf", "spark-env.sh", "java-opts")
 _CLUSTER = re.compile(r"""(?:--master|spark\.master|\bMASTER)[\s=:"']+(?!local(?!-))\w""")
 _CONNECT = re.compile(r"(?i)--remote|spark\.remote|api.mode[\s=:]+connect|CONNECT_MODE=1")
 # An option that tunes Java, or a file of options, which may have one.
-_TUNES_JAVA = re.compile(r"""-XX:|-Xint|-Xcomp|(?:^|[\s="'])@""")
+_TUNES_JAVA = re.compile(r"""-XX|-Xint|-Xcomp|properties-file|(?:^|[\s="'])@""")
 # These two match settings: those that a running JVM has fixed, and those that spark-submit decides.
 _OF_THE_JVM = re.compile(r"spark\.(driver\.(memory$|extra|defaultJava)|jars)")
 _OF_THE_DEPLOYMENT = re.compile(

@@ -181,10 +181,22 @@ def test_the_kits_choice_of_a_short_life_gives_way_to_any_tuning(
     assert ["TieredStop" in java, "SerialGC" in java] == [not is_tuned] * 2
 
 
-def test_a_script_that_may_tune_java_keeps_the_usual_jvm(start, monkeypatch, tmp_path):
+@pytest.mark.parametrize(
+    ("name", "text", "arguments"),
+    [
+        ("spark-env.sh", ". /etc/company/java.sh", ""),
+        ("spark-defaults.conf", r"spark.driver.extraJavaOptions=-XX\:+UseG1GC", ""),
+        ("my own.conf", "", "--properties-file 'my own.conf'"),
+        ("more.conf", "", "--extra-properties-file more.conf"),
+    ],
+)
+def test_a_file_that_may_tune_java_keeps_the_usual_jvm(
+    start, monkeypatch, tmp_path, name, text, arguments
+):
     monkeypatch.setenv("SPARK_CONF_DIR", str(tmp_path))
-    (tmp_path / "spark-env.sh").write_text(". /etc/company/java.sh")
-    assert "SerialGC" not in pipeline_session("p", short_lived=True)["SPARK_SUBMIT_OPTS"]
+    monkeypatch.setenv("PYSPARK_SUBMIT_ARGS", f"{arguments} pyspark-shell")
+    (tmp_path / name).write_text(text)
+    assert "TieredStop" not in pipeline_session("p", short_lived=True)["SPARK_SUBMIT_OPTS"]
 
 
 @pytest.mark.spark
