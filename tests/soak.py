@@ -45,7 +45,7 @@ SEARCH_FACTOR = 10
 # What a part pays once for a fixture.
 START_S = {
     "spark": 12, "kafka": 15, "hdfs": 15, "rabbitmq": 10, "yarn": 60, "spark_cluster": 30,
-    "spark_connect": 20, "outside": 20, "postgresql": 2, "mariadb": 3, "s3": 3,
+    "spark_connect": 20, "outside": 20, "postgresql": 2, "mariadb": 3, "s3": 3, "airflow": 200,
 }  # fmt: skip
 # A demo, or the tests in another environment.
 PROGRAM_S = 300

@@ -1,9 +1,8 @@
-"""docs/tasks/once.md: the functions after its opening, and its schedulers' commands.
+"""docs/tasks/once.md: the functions after its opening, and its command for cron.
 
 tests/lake_sink/through_spark runs the function for `saveAsTable` with the jars.
 """
 
-import ast
 import re
 import subprocess
 import sys
@@ -17,24 +16,14 @@ from windowed.jobs.writers.rules import forget_appends
 from windowed.testing import run_job
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-page = module_of("tasks/once.md", with_opening=False, until="Airflow")
-JOB, *_, DAG, CRON = re.findall(r"(?ms)^```\w+\n(.*?)^```$", (DOCS / "tasks/once.md").read_text())
+page = module_of("tasks/once.md", with_opening=False)
+JOB, *_, CRON = re.findall(r"(?ms)^```\w+\n(.*?)^```$", (DOCS / "tasks/once.md").read_text())
 
 
-def airflow_command():
-    keywords = (node for node in ast.walk(ast.parse(DAG)) if isinstance(node, ast.keyword))
-    command = next(each.value.value for each in keywords if each.arg == "bash_command")
-    return command.replace("{{ data_interval_start | ds }}", "2026-12-24")
-
-
-def cron_command():
-    return CRON.split(maxsplit=5)[5].replace("\\%", "%").replace("/srv/jobs", ".")
-
-
-@pytest.mark.parametrize("command", [airflow_command(), cron_command()], ids=["airflow", "cron"])
-def test_a_scheduler_may_repeat_its_command(spark, command, tmp_path, monkeypatch):
+def test_cron_may_repeat_its_command(spark, tmp_path, monkeypatch):
     """A shell expands the command's arguments, and the script runs on the tests' session."""
     monkeypatch.chdir(tmp_path)
+    command = CRON.split(maxsplit=5)[5].replace("\\%", "%").replace("/srv/jobs", ".")
     echo = ["sh", "-c", command.replace("spark-submit", "echo")]
     script, day = subprocess.check_output(echo, text=True).split()
     assert JOB.startswith(f"# Save as {script}\n")

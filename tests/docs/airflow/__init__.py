@@ -1,0 +1,1 @@
+"""The manual's DAGs on a real Airflow."""
