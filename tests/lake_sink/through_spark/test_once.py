@@ -65,7 +65,7 @@ def test_a_table_is_saved_as_by_spark(lake):
 
 
 def test_tables_are_written_by_name_as_the_manual_says(delta):
-    page = module_of("tasks/once.md", with_opening=False, until="Airflow")
+    page = module_of("tasks/once.md", with_opening=False)
     for day in ("mon", "mon", "tue"):
         forget_appends()
         page.append_day(delta.frame(f"SELECT 1 AS id, '{day}' AS day"), day)
