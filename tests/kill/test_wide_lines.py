@@ -1,8 +1,9 @@
-"""Kills the sample's word count under `windowed run`, in windows of lines at their real width."""
+"""The sample's word count under `windowed run` dies in windows of lines at their real width."""
 
 import itertools
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -120,3 +121,38 @@ def test_the_word_count_is_exact_after_kills_in_wide_windows(tmp_path, monkeypat
     assert job.stored() == job.expected
     sizes = job.window_sizes()
     assert sum(size > USUAL_WINDOW_BYTES for size in sizes) >= 0.9 * len(sizes)
+
+
+COLLECTING = """
+def collect_and_count(lines: DataFrame) -> DataFrame:
+    lines.collect()
+    return count_words(lines)
+
+pipeline.transform = collect_and_count
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+def test_a_wide_window_that_exhausts_the_heap_goes_on_as_its_error_says(tmp_path, monkeypatch):
+    need_java()
+    monkeypatch.chdir(tmp_path)
+    job = WordCount(random.Random(1))
+    with open("job.py", "a") as file:
+        file.write(COLLECTING)
+    for _ in range(3):
+        job.add_files()
+    # The tests' own settings would rank above the variable.
+    for name in ("PYSPARK_SUBMIT_ARGS", "SPARK_CONF_DIR"):
+        monkeypatch.delenv(name, raising=False)
+    failed = subprocess.run(
+        [sys.executable, "-m", "windowed", "run", "job.py"],
+        env=os.environ | {"PYTHONPATH": str(ROOT), "KILL_AT": "", "SPARK_DRIVER_MEMORY": "512m"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert failed.returncode == 1, failed.stderr
+    monkeypatch.setenv(*re.search(r"set (SPARK_\w+)=(\w+) ", failed.stderr).groups())
+    job.run()
+    assert job.stored() == job.expected

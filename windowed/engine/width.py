@@ -125,8 +125,9 @@ class Width:
         self.mark = TOLD
         tell(
             f"{self._components.pipeline}: this backlog would go faster with windows as wide as the"
-            " cluster. An existing log keeps its size, because a wider window can have the same key"
-            " twice. If the transform and sinks allow it, pass Pipeline(..., wide_windows=True).",
+            " cluster. The windows of an existing log keep their size, because a wider window can"
+            " have the same key twice. If the transform and sinks allow it, pass"
+            " Pipeline(..., wide_windows=True).",
             logger,
             logging.WARNING,
         )

@@ -51,6 +51,13 @@ if TYPE_CHECKING:
 # Frames from inputs
 
 _REJECTS = "_rejects"
+# Spark reports a lack of memory in many ways, so this follows any error in a wide window.
+_IF_TOO_WIDE = (
+    "This is a wide window, and the next run replays it at the same size. If the driver has run out"
+    " of memory (OutOfMemoryError or TaskResultLost), as toPandas() or collect() can cause, give"
+    " that run more: set SPARK_DRIVER_MEMORY=4g for a local session, or raise spark-submit's"
+    " --driver-memory. To keep later windows small, pass Pipeline(..., wide_windows=False)."
+)
 _PARTS_SHOWN = 10
 
 
@@ -129,6 +136,8 @@ def naming_window(pipeline: str, window: Window) -> Iterator[None]:
     except Exception as error:
         note = f"Pipeline {pipeline!r} failed in window {window.id}, which reads:"
         note += "".join(f"\n  input {name}: {_parts_text(window, name)}" for name in window.plans)
+        if any(plan.usual_windows > 1 for plan in window.plans.values()):
+            note += f"\n{_IF_TOO_WIDE}"
         if not isinstance(error, KitError) and note not in getattr(error, "__notes__", ()):
             error.add_note(note)
         raise

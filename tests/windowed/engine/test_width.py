@@ -193,6 +193,16 @@ def test_a_replay_keeps_its_size_on_a_smaller_cluster(cluster, tmp_path):
     assert sizes(job(source, sink, tmp_path)) == [256, 128, 16]
 
 
+@pytest.mark.parametrize(("total", "is_wide"), [(64, False), (65, True)])
+def test_a_failure_and_its_replay_say_if_the_window_is_wide(cluster, tmp_path, total, is_wide):
+    source, sink = Backlog(total), WideSink()
+    for wide_windows in (None, False):
+        failing = job(source, sink, tmp_path, transform=lambda _: 1 / 0, wide_windows=wide_windows)
+        with pytest.raises(ZeroDivisionError) as caught:
+            sizes(failing)
+        assert ("replays it at the same size" in caught.value.__notes__[0]) == is_wide
+
+
 def test_a_partitioned_folder_bounds_its_number_of_files(cluster, tmp_path, monkeypatch):
     cluster.slots = 200
     monkeypatch.setattr("file_sink.writing.staging._WIDE_WINDOW_FILES", 6)
