@@ -6,7 +6,7 @@ from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from itertools import chain
 
-from tests.mutate.protocol import NEAREST_TESTS
+from tests.mutate.protocol import NEAREST_TESTS, READING_LIST
 from tests.mutate.records import Results, StoredOutcomes, code_version
 from tests.mutate.trials import UNTIMED_S, Trials, groups_of, record_of
 
@@ -65,17 +65,18 @@ class Run:
             if self._is_whole and is_settled and result.version == self._version:
                 catchers[mutant.name] = result.catcher
         if due := [mutant for mutant in mutants if mutant.name not in catchers]:
-            for name, catcher in self._try(due, costly_tests):
+            for name, catcher in self._try(due, entries):
                 catchers[name] = catcher
                 if catcher or self._is_whole:
                     self._results.add(name, catcher, self._version if self._is_whole else None)
         return catchers
 
-    def _try(self, mutants, costly_tests):
+    def _try(self, mutants, entries):
         trials = Trials(self._forks, self._record_tests(), NEAREST_TESTS)
 
         def try_alone(mutant):
-            likely = costly_tests.get(mutant.name) or self._results.latest(mutant.name).catcher
+            entry = entries.get(mutant.name)
+            likely = (entry and entry.costly_test) or self._results.latest(mutant.name).catcher
             return trials.try_alone(mutant, likely if likely in self._markers else None)
 
         left = []
@@ -87,11 +88,23 @@ class Run:
                 yield mutant.name, catcher
             else:
                 left.append(mutant)
+        # One fault can hide another, so a new survivor of the reading list is also tried alone.
+        unexplained = []
+        for mutant, catcher in self._try_in_groups(trials, left):
+            if catcher or mutant.name in entries or mutant.path not in READING_LIST:
+                yield mutant.name, catcher
+            else:
+                unexplained.append([mutant])
+        for _, catchers in _in_parallel(trials.try_together, unexplained, self._workers):
+            yield from catchers.items()
+
+    def _try_in_groups(self, trials, left):
+        """Yield each mutant with its catcher, or with None."""
         while left:
             groups = groups_of(left)
             _say(f"Trying {len(left)} mutants in {len(groups)} groups on all their tests.")
-            for _, catchers in _in_parallel(trials.try_together, groups, self._workers):
-                yield from catchers.items()
+            for group, catchers in _in_parallel(trials.try_together, groups, self._workers):
+                yield from ((one, catchers[one.name]) for one in group if one.name in catchers)
                 left = [mutant for mutant in left if mutant.name not in catchers]
                 _say(f"{len(left)} mutants are left.")
 

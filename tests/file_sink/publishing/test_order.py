@@ -1,13 +1,17 @@
 """Which manifests are published, in which order, and what stays for those that must wait."""
 
+import threading
 from functools import partial
 from itertools import product
 from unittest.mock import Mock
 
 import pytest
 
+from file_sink.filesystems.buckets import BucketTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.manifests import Overwrite, Staged
 from file_sink.publishing import committing
+from file_sink.publishing.appending import Publishing
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.publishing.test_fencing import Paused
 from tests.file_sink.readers import rows_by_pyarrow
@@ -114,3 +118,12 @@ def test_a_start_purges_the_manifests_that_a_killed_driver_left_below_the_mark(t
     bench.die()
     bench.sink.committed(1)
     assert bench.staging() == ["manifests/000000000001.json", "marks/000000000001.json"]
+
+
+@pytest.mark.parametrize(("kind", "uses_threads"), [(LocalTree, False), (BucketTree, True)])
+def test_only_the_requests_to_a_bucket_overlap(kind, uses_threads):
+    publishing = Publishing(Mock(spec=kind), Mock(), "parquet", Mock(), is_past=Mock())
+    threads = {}
+    publishing.for_each(lambda item: threads.update({item: threading.current_thread()}), "ab")
+    assert sorted(threads) == ["a", "b"]
+    assert (threading.current_thread() not in threads.values()) == uses_threads

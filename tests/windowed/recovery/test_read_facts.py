@@ -136,6 +136,13 @@ def test_a_needed_plan_that_cannot_be_read_is_damaged(storage: MemoryStorage, ho
     assert set(facts.digests) == {0, 1, 2, 4, 5}
 
 
+def test_a_damaged_plan_says_nothing_of_the_window_before_it(storage: MemoryStorage) -> None:
+    """Here it is the oldest plan that is read."""
+    begun(storage, 5)
+    tear(storage, "000000000003.json")
+    assert set(_facts(storage, 3).digests) == {0, 4, 5}
+
+
 def test_a_torn_plan_that_nobody_needs_is_not_looked_at(storage: MemoryStorage) -> None:
     """A start reads only what it wants to use."""
     begun(storage, 5)
