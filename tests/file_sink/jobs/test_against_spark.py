@@ -19,6 +19,7 @@ from file_sink.errors import FolderUnsuitable, FrameUnsuitable, ReadersMayDiffer
 from tests.file_sink.outputs import OnHdfs, new_output
 from tests.file_sink.readers import paths
 from tests.file_sink.variants import variants
+from tests.spark_status import jobs_in_group
 from windowed import once, write_once
 from windowed.testing.sink_story import frame
 from windowed_base.hadoop.paths import qualify_path
@@ -238,9 +239,7 @@ def test_a_write_is_one_pass_to_the_path_that_spark_means(spark, tmp_path, monke
     finally:
         context.setLocalProperty("spark.jobGroup.id", None)
     assert len(spark.read.schema("id long").parquet(path).collect()) == 3
-    tracker = context.statusTracker()
-    jobs = map(tracker.getJobInfo, tracker.getJobIdsForGroup(path))
-    assert sum(len(job.stageIds) for job in jobs) <= 1
+    assert sum(len(job.stageIds) for job in jobs_in_group(spark, path)) <= 1
 
 
 @pytest.mark.soak

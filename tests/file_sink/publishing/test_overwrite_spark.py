@@ -9,6 +9,7 @@ from file_sink.errors import FolderNotReplaced
 from tests.file_sink.outputs import Local, OnHdfs, new_output
 from tests.file_sink.readers import paths
 from tests.file_sink.variants import variants
+from tests.spark_status import jobs_in_group
 from windowed import write_once
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -68,9 +69,7 @@ def test_a_frame_from_the_same_folder_is_read_once(spark, tmp_path):
     finally:
         context.setLocalProperty("spark.jobGroup.id", None)
     assert out.rows() == [("a", 4)]
-    tracker = context.statusTracker()
-    jobs = map(tracker.getJobInfo, tracker.getJobIdsForGroup(out.path))
-    assert sum(len(job.stageIds) for job in jobs) <= 2
+    assert sum(len(job.stageIds) for job in jobs_in_group(spark, out.path)) <= 2
 
 
 @pytest.mark.parametrize(("by", "left"), [("word", [("a", 1), ("b", 2)]), ((), [("b", 2)])])

@@ -14,6 +14,7 @@ from jdbc_sink import JdbcSink, append, upsert
 from jdbc_sink.loads import choice
 from tests import servers
 from tests.jdbc_sink.windows import ask
+from tests.spark_status import jobs_in_group
 from tests.windowed.jobs.queries import SparkQuery, offered
 from tests.windowed.jobs.test_stream import Failing, old_code, published
 from windowed import Listener, Pipeline, RetryPolicy, errors, write_once
@@ -234,12 +235,10 @@ def test_a_plain_batch_costs_one_job_and_no_new_connection(query, postgresql_url
     write = query.writer(sinks={"out": JdbcSink(postgresql_url, table="t")}, transform=transform)
     query.trigger = CONTINUOUSLY
     running, jobs = query.start(write), []
-    context = query.spark.sparkContext
     for number in (1, 2):
         query.feed(number)
         process(running, batches=number)
-        context._jsc.sc().listenerBus().waitUntilEmpty(HANG_S * 1000)
-        jobs.append(len(context.statusTracker().getJobIdsForGroup(running.runId)))
+        jobs.append(len(jobs_in_group(query.spark, running.runId)))
     write.close()
     assert jobs[1] - jobs[0] == 1
     assert servers.ask(postgresql_url, "SELECT count(*), count(DISTINCT pid) FROM t") == [(2, 1)]

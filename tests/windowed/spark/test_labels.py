@@ -3,6 +3,7 @@
 import pytest
 
 from file_sink import FileSink
+from tests.spark_status import jobs_in_group
 from windowed import Pipeline, write_once
 from windowed.testing import RowsInput
 
@@ -14,10 +15,9 @@ def shown(spark, tmp_path):
     context.setJobGroup(str(tmp_path), "nightly")
 
     def descriptions():
-        context._jsc.sc().listenerBus().waitUntilEmpty()
         store = context._jsc.sc().statusStore()
-        jobs = context.statusTracker().getJobIdsForGroup(str(tmp_path))
-        return {store.job(job).description().get() for job in jobs}
+        jobs = jobs_in_group(spark, str(tmp_path))
+        return {store.job(job.jobId).description().get() for job in jobs}
 
     yield descriptions
     context._jsc.clearJobGroup()

@@ -108,7 +108,9 @@ def test_an_idle_service_gives_its_executors_back_after_a_full_load(
     ask(postgresql_url, wide)
     code = f"""
 def highest(orders: DataFrame):
-    print("Stored:", len(orders.sparkSession._jsc.sc().getRDDStorageInfo()))
+    context = orders.sparkSession._jsc.sc()
+    context.listenerBus().waitUntilEmpty()
+    print("Stored:", len(context.getRDDStorageInfo()))
     return orders.selectExpr("max(n) AS n")
 
 source = TableInput({postgresql_url!r}, table="units", refresh_s=3600)

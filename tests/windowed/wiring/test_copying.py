@@ -10,6 +10,7 @@ import pytest
 from connectors import FileInput, KafkaInput
 from file_sink import FileState
 from jdbc_sink import JdbcSink, append
+from tests.spark_status import jobs_in_group
 from tests.windowed.made import rows, words
 from windowed import Pipeline, TargetColumns
 from windowed.testing import ListSink, RowsInput
@@ -97,9 +98,7 @@ def jobs_of(spark, action):
     finally:
         spark.sparkContext.setLocalProperty("spark.jobGroup.id", None)
     tracker = spark.sparkContext.statusTracker()
-    stages = [
-        one for job in tracker.getJobIdsForGroup(group) for one in tracker.getJobInfo(job).stageIds
-    ]
+    stages = [one for job in jobs_in_group(spark, group) for one in job.stageIds]
     return sum(tracker.getStageInfo(stage).numTasks for stage in stages)
 
 

@@ -7,6 +7,7 @@ import pytest
 from connectors import TableInput
 from lake_sink import DeltaSink, upsert
 from tests.connectors.table.gear import ask
+from tests.spark_status import stored_ids
 from windowed import Pipeline, forever, write_once
 from windowed.testing import ListSink, RowsInput
 from windowed_base.spark import unused_rows, versions
@@ -22,13 +23,8 @@ def stored(spark, as_cluster, monkeypatch):
     monkeypatch.setattr(unused_rows, "_collector", unused_rows._Collector())
     # A running session cannot be given dynamic allocation.
     monkeypatch.setattr(unused_rows, "session_setting", lambda _spark, _name: "true")
-
-    def all_ids():
-        # The result of `getPersistentRDDs` would itself keep them.
-        return {info.id() for info in spark._jsc.sc().getRDDStorageInfo()}
-
-    before = all_ids()
-    return lambda: all_ids() - before
+    before = stored_ids(spark)
+    return lambda: stored_ids(spark) - before
 
 
 def wait_until(condition):

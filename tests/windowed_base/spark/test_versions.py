@@ -19,6 +19,7 @@ from connectors import FileInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink
 from tests.machine import ON_SPARK_3
+from tests.spark_status import stored_ids
 from windowed import Pipeline, write_once
 from windowed.testing import ListSink
 from windowed_base.messages.errors import BadArgument
@@ -227,21 +228,17 @@ def test_an_early_patch_release_warns_of_nulls_in_arrays(spark, monkeypatch):
 @pytest.mark.slow
 def test_storing_rows_frees_those_that_nothing_refers_to(spark, monkeypatch):
     monkeypatch.setattr("windowed_base.spark.unused_rows._FREE_EVERY_S", 0)
-
-    def stored_ids():
-        return {info.id() for info in spark._jsc.sc().getRDDStorageInfo()}
-
     kept = versions.stored_on_executors(spark.range(3))
-    before = stored_ids()
+    before = stored_ids(spark)
     dropped = versions.stored_on_executors(spark.range(4))
-    [number] = stored_ids() - before
+    [number] = stored_ids(spark) - before
     del dropped
     for _ in range(30):
-        if number not in stored_ids():
+        if number not in stored_ids(spark):
             break
         versions.stored_on_executors(spark.range(1))
         time.sleep(0.5)
-    assert number not in stored_ids()
+    assert number not in stored_ids(spark)
     assert kept.count() == 3
 
 
