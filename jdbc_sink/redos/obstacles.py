@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from functools import partial
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sql
 
-from windowed_base.clients.sql.databases.names import TableName, execute, fold
+from windowed_base.clients.sql.databases.names import TableName, execute
 from windowed_base.clients.urls import redacted
 from windowed_base.contracts.redoing import CannotRedo
 from windowed_base.rows.stored_modes import modes_by_table, stored_mode
@@ -24,8 +23,6 @@ if TYPE_CHECKING:
 
 # In these modes, a table's rows follow from its windows alone.
 _MODES = ("append", "upsert", "accumulate", "replace_window")
-# The text of a CHECK in a CREATE TABLE. If its brackets go deeper, all the rest counts.
-_CHECK = re.compile(r"(?is)\bCHECK\s*(\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|.*)")
 _OTHER_TABLES = "To redo only the other tables, name them with --table."
 
 
@@ -89,22 +86,14 @@ def _find_obstacle(run: Run, connection: Connection, table: TargetTable) -> str 
 
 
 def find_checked_total(run: Run, connection: Connection, table: TargetTable) -> str | None:
-    """Name a column that the mode combines across windows, and that a CHECK or its type limits."""
+    """Name a limited column that the mode combines across windows, or that may follow from one."""
     if not (table.mode.combine and table.exists(connection)):
         return None
-    name = table.name
-    if statements := run.database.catalog.table_statements(connection, name):
-        checks = _CHECK.findall(statements[0])
-    else:
-        constraints = sql.inspect(connection).get_check_constraints(name.name, name.schema)
-        checks = [constraint["sqltext"] for constraint in constraints]
-    bounded = set(map(fold, run.database.checks.find_bounded_columns(connection, name)))
-    for column, _ in table.mode.combine:
-        if fold(column) in bounded:
-            return column
-        if any(re.search(rf"(?i)(?<!\w){re.escape(column)}(?!\w)", check) for check in checks):
-            return column
-    return None
+    combined = [column for column, _ in table.mode.combine]
+    stored = run.database.catalog.columns(connection, table.name).values()
+    generated = [column.name for column in stored if column.generated]
+    limited = run.database.checks.find_limited(connection, table.name, combined + generated)
+    return limited[0] if limited else None
 
 
 def check_new_modes(

@@ -21,6 +21,7 @@ class DuckDbChecks(Checks):
     """Finds ambiguous schema names and inexact collations."""
 
     creates_schemas = True
+    shows_ddl = True
 
     def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
         """Refuse the name of a database, since DuckDB could not tell the two apart."""
@@ -38,7 +39,7 @@ class DuckDbChecks(Checks):
 
     def checks_proposed_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for an unsigned column. A CHECK sees only the merged row here."""
-        return bool(_UNSIGNED.search(self._catalog.definition(connection, table)))
+        return bool(self.find_bounded_columns(connection, table))
 
     def inexact_keys(
         self, connection: Connection, table: TableName, columns: Sequence[str]

@@ -27,6 +27,7 @@ class MySqlChecks(Checks):
     """Checks rights, storage engines, triggers and foreign keys."""
 
     creates_schemas = True
+    shows_ddl = True
 
     def may_create(self, connection: Connection, table: TableName) -> bool:
         """Prepare the statement that is needed, which checks the rights without running it."""
@@ -63,9 +64,11 @@ class MySqlChecks(Checks):
 
     def checks_proposed_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for a CHECK or an unsigned column. A view may hide them."""
-        definition = self._catalog.definition(connection, table)
-        is_checked = "CHECK (" in definition or " unsigned" in definition
-        return is_checked or self._catalog.is_view(connection, table)
+        return (
+            self._catalog.is_view(connection, table)
+            or bool(self.list_checks(connection, table))
+            or bool(self.find_bounded_columns(connection, table))
+        )
 
     def find_dependents(self, connection: Connection, table: TableName) -> list[TableName]:
         """Look for foreign keys with ON DELETE CASCADE or SET NULL."""

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import TYPE_CHECKING
 
+import sqlalchemy as sql
+
 from windowed_base.clients.sql.databases.catalog import Catalog, Column
 from windowed_base.clients.sql.databases.names import TableName, fold
 
@@ -14,6 +16,8 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
 _QUOTED = re.compile(r'".+"|`.+`|\[.+\]')
+# The text of a CHECK in a CREATE TABLE. If its brackets go deeper, all the rest counts.
+_CHECK = re.compile(r"(?is)\bCHECK\s*(\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|.*)")
 
 
 class RowSecurity(Enum):
@@ -35,9 +39,12 @@ class Checks:
 
     Attributes:
         creates_schemas: CREATE SCHEMA works.
+        shows_ddl: The catalog's `definition` of a table has its CREATE TABLE. SQLAlchemy misses
+            some CHECKs in that text, such as those that MariaDB shows beside their column.
     """
 
     creates_schemas = False
+    shows_ddl = False
 
     def __init__(self, catalog: Catalog, *, in_file: bool) -> None:
         self._catalog = catalog
@@ -74,6 +81,21 @@ class Checks:
     def may_keep_rows(self, connection: Connection, table: TableName) -> bool:
         """Return whether a policy, rule or trigger may keep rows from a DELETE without an error."""
         return True
+
+    def find_limited(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Return those of the columns that a CHECK names, or that their type limits."""
+        checks = "\n".join(self.list_checks(connection, table))
+        bounded = set(map(fold, self.find_bounded_columns(connection, table)))
+        return [name for name in columns if fold(name) in bounded or _has_word(checks, name)]
+
+    def list_checks(self, connection: Connection, table: TableName) -> list[str]:
+        """Return the condition of each CHECK."""
+        if self.shows_ddl:
+            return _CHECK.findall(self._catalog.definition(connection, table))
+        constraints = sql.inspect(connection).get_check_constraints(table.name, table.schema)
+        return [constraint["sqltext"] for constraint in constraints]
 
     def find_bounded_columns(self, connection: Connection, table: TableName) -> list[str]:
         """Return the columns whose type has a rule of its own, as an unsigned one or a domain."""
@@ -137,3 +159,7 @@ class Checks:
         Also asked for the ledger and the rejects. `key` is empty unless rows are merged.
         """
         return []
+
+
+def _has_word(text: str, word: str) -> bool:
+    return re.search(rf"(?i)(?<!\w){re.escape(word)}(?!\w)", text) is not None

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 class SqliteChecks(Checks):
     """Finds collations and spellings of times that would confuse keys."""
 
+    shows_ddl = True
+
     def inexact_keys(
         self, connection: Connection, table: TableName, columns: Sequence[str]
     ) -> list[str]:
@@ -35,7 +37,7 @@ class SqliteChecks(Checks):
 
     def checks_proposed_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for a CHECK. The same word in a name or a comment only costs time."""
-        return "check" in self._catalog.definition(connection, table).lower()
+        return bool(self.list_checks(connection, table))
 
     def other_time_form(
         self, connection: Connection, table: TableName, column: Column, kind: str

@@ -59,18 +59,23 @@ def test_both_ways_give_the_same_rows_and_rejects(any_job, table, first_transfor
 
 DAYS = "CREATE TABLE days (day VARCHAR(3) PRIMARY KEY, views {})"
 DOMAIN = "CREATE DOMAIN funds AS BIGINT CHECK (VALUE >= 0)"
-OTHER_LIMITS = [
+CENTS = "BIGINT, cents BIGINT GENERATED ALWAYS AS (views * 100) STORED CHECK (cents >= 0)"
+LIMITS = [
     ("duckdb", [DAYS.format("UINTEGER")]),
     ("mariadb", [DAYS.format("INT UNSIGNED")]),
+    ("mariadb", [DAYS.format("BIGINT CHECK (views >= 0)")]),
     ("postgresql", [DOMAIN, DAYS.format("funds")]),
+    ("postgresql", [DAYS.format(CENTS)]),
+    ("mariadb", [DAYS.format(CENTS)]),
+    ("sqlite", [DAYS.format(CENTS)]),
 ]
 
 
-@pytest.mark.sample(len(OTHER_LIMITS))
-@pytest.mark.parametrize(("database", "statements"), OTHER_LIMITS)
-def test_a_limit_of_a_type_counts_as_a_check(request, tmp_path, database, statements):
-    url = f"duckdb:///{tmp_path}/site.duckdb"
-    if database != "duckdb":
+@pytest.mark.sample(len(LIMITS))
+@pytest.mark.parametrize(("database", "statements"), LIMITS)
+def test_each_kind_of_limit_rejects_an_overdraft(request, tmp_path, database, statements):
+    url = f"{database}:///{tmp_path}/site.db"
+    if database not in ("duckdb", "sqlite"):
         url = request.getfixturevalue(f"{database}_url")
     job = Job(tmp_path, url, {"dead_letters": "rejected"})
     for statement in statements:
