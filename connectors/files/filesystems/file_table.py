@@ -154,10 +154,22 @@ def unmatched(left: pyarrow.Table, right: pyarrow.Table) -> pyarrow.Table:
 
     Where several rows of `right` have one inode number, a row may be returned needlessly.
     """
+    # New files mostly have the highest inode numbers, so most rows need no search.
+    equal_rows = _count_equal_rows(left, right)
+    left = left[equal_rows:]
+    right = right[equal_rows:]
     if not right.num_rows:
         return left
     rows = compute.index_in(left["inode"], right["inode"])
     return left.filter(rows_differ(left, right.select(LISTED.names).take(rows), LISTED.names))
+
+
+def _count_equal_rows(left: pyarrow.Table, right: pyarrow.Table) -> int:
+    """Count the files with which both tables begin."""
+    count = min(len(left), len(right))
+    differs = rows_differ(left[:count], right[:count], LISTED.names)
+    first_difference: int = compute.index(differs, True).as_py()
+    return count if first_difference < 0 else first_difference
 
 
 def first_rows_with(table: pyarrow.Table, column: str, values: Sequence[object]) -> pyarrow.Table:
