@@ -499,7 +499,7 @@ class Tally(Listener):
     def _text_of(self, window: Window) -> str:
         size = f", {size_text(self._bytes)}" if self._bytes else ""
         size += f", {count_text(self._records, 'record')}" if self._shows_records else ""
-        size += f" ({self._aside:,} set aside)" if self._aside else ""
+        size += f" ({count_text(self._aside, 'bad record')})" if self._aside else ""
         return (
             f"{self._pipeline}: window {window.id} committed"
             f" · {count_text(self._windows, 'window')}{size}"

@@ -79,4 +79,4 @@ class Account:
         when = f"in {first}"
         if first != last:
             rows, when = f"{counts.dead_letters:,} rows", f"from {first} to {last}"
-        tell(f"{self._name}: {sink_phrase(sink)} set aside {rows} {when}")
+        tell(f"{self._name}: {sink_phrase(sink)} rejected {rows} {when}")

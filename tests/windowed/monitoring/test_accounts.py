@@ -59,7 +59,7 @@ def test_every_report_tells_the_rows_apart(kind, tmp_path, capsys):
     registry, path = CollectorRegistry(), tmp_path / "events.jsonl"
     listeners = [PrometheusListener(registry=registry), JsonLinesListener(path)]
     write(kind, tmp_path, {"a": Picky(), "b": ListSink(), "c": Silent()}, listeners=listeners)
-    notice = f"orders: sink a set aside 3 of 6 rows in {kind}\n"
+    notice = f"orders: sink a rejected 3 of 6 rows in {kind}\n"
     assert capsys.readouterr().err == notice
     labels = {"pipeline": "orders", "sink": "a"}
     names = "written", "applied", "dead_letter", "ignored"
@@ -79,7 +79,7 @@ def test_a_database_reports_its_dead_letters(kind, tmp_path, capsys):
     sink = JdbcSink(f"sqlite:///{query.database}", table="out", dead_letters="rejected")
     write(kind, tmp_path, {"shop": sink}, [1, None, None])
     assert query.stored() == [1]
-    assert f"set aside 2 of 3 rows in {kind}" in capsys.readouterr().err
+    assert f"rejected 2 of 3 rows in {kind}" in capsys.readouterr().err
 
 
 def test_a_sink_with_several_tables_counts_the_applied_rows_of_each(tmp_path):
@@ -122,7 +122,7 @@ def test_dead_letters_are_reported_although_a_later_sink_fails(kind, tmp_path, c
 
     with pytest.raises(RuntimeError):
         write(kind, tmp_path, {"a": Picky(), "b": Broken()})
-    assert "set aside 3 of 6 rows" in capsys.readouterr().err
+    assert "rejected 3 of 6 rows" in capsys.readouterr().err
 
 
 def test_a_result_does_not_call_dead_letters_written(tmp_path):
@@ -137,7 +137,7 @@ def test_a_long_run_sums_up_its_dead_letters(tmp_path, capsys):
     assert summary.counts == {"a": RowCounts(30, 30)}
     assert str(summary).endswith("; a: 30 rows applied, 30 rejects")
     assert capsys.readouterr().err.splitlines()[1:] == [
-        "orders: sink a set aside 29 rows from window 2 to window 30"
+        "orders: sink a rejected 29 rows from window 2 to window 30"
     ]
 
 

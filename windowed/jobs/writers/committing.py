@@ -167,7 +167,8 @@ class _BatchCommit:
         call = self._call
         rows = "the rows" if self._counts is None else count_text(self._counts.applied, "row")
         run = f" in {call.run_text}" if call.key or call.overwrite_key else ""
-        tell(f"Wrote {rows} to {call.label}{run}.", logger)
+        overwrite = ", as an overwrite" if call.mode == "overwrite" else ""
+        tell(f"Wrote {rows} to {call.label}{run}{overwrite}.", logger)
 
     def _attempt_write(self) -> None:
         with self._timing.step("decide"):

@@ -151,7 +151,7 @@ def test_more_than_max_rejects_stop_the_window(
     summary = world.summary()
     assert (list(summary.window_ids), summary.set_aside) == ([1, 2], 4)
     assert "4 records set aside" in str(summary)
-    assert "10 records (4 set aside)" in capsys.readouterr().err
+    assert "10 records (4 bad records)" in capsys.readouterr().err
     assert world.good() == [1, 1, 2, 4, 5, 5]
     bad = world.ask('SELECT "offset" FROM bad ORDER BY 1')
     assert [row[0] for row in bad] == [1, 2, 3, 7]

@@ -229,7 +229,7 @@ def test_names_runs_and_targets_are_kept_apart(place, request):
     [
         ("append", ("eu", "mon"), "Wrote 2 rows to t in run mon of eu.", "Skipped t: run mon"),
         ("ignore", (), "Wrote 2 rows to t.", "Skipped t: it exists"),
-        (WHOLE, (), "Wrote 2 rows to t.", "Wrote 2 rows to t."),
+        (WHOLE, (), "Wrote 2 rows to t, as an overwrite.", "Wrote 2 rows to t, as an overwrite."),
     ],
     ids=["append", "ignore", "overwrite"],
 )
