@@ -77,9 +77,10 @@ def _functions_in(code):
     """Yield the functions and methods. Each contains the code of the functions nested in it."""
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            if constant.co_flags & inspect.CO_NEWLOCALS:
+            has_type_parameters = constant.co_name.startswith("<generic parameters of ")
+            if constant.co_flags & inspect.CO_NEWLOCALS and not has_type_parameters:
                 yield constant
-            else:  # The body of a class.
+            else:  # The body of a class, or the scope that Python puts around a generic definition.
                 yield from _functions_in(constant)
 
 

@@ -132,7 +132,7 @@ def book(booked, number):
     check_type(number)
     booked.append(number)
 
-def drain(booked):
+def drain[Item](booked: list[Item]):
     while booked:
         booked.pop()
 """
