@@ -2,8 +2,8 @@
 
 `survivors/` has a file for each file of the reading list that has such mutants. Empty lines
 separate its entries. An entry has one or more headings, as `make mutate` prints them, and then an
-indented reason. The reason "Caught by TEST" names a test that needs Spark or a server, and
-`make mutate` runs that test.
+indented reason. The reason "Caught by TEST" names a test that the run would leave out, as one that
+needs Spark, and `make mutate` runs that test.
 """
 
 import re

@@ -29,6 +29,17 @@ def test_a_log_is_named_before_the_first_write(tmp_path, log, mode):
     assert list(out.files()) == [log]
 
 
+@pytest.mark.parametrize("log", LOGS)
+def test_a_log_that_appears_later_stops_the_next_write(tmp_path, log):
+    out = Local(tmp_path)
+    out.write(1, ("a", 1), layout="files")
+    out.put(log, b"")
+    before = out.files()
+    with pytest.raises(FolderUnsuitable, match=LOGS[log]):
+        out.write(2, ("a", 2), layout="files")
+    assert out.files() == before
+
+
 def test_a_folder_that_is_only_called_metadata_is_no_log(tmp_path):
     out = Local(tmp_path)
     out.put("metadata/notes", b"")

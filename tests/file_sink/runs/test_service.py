@@ -16,6 +16,7 @@ import pytest
 from file_sink import FileSink
 from file_sink.errors import FolderTaken, RollUpRefused, RowsLost
 from file_sink.filesystems.local import LocalTree
+from file_sink.manifests import Manifests
 from file_sink.publishing import appending
 from file_sink.rollups import joiners
 from file_sink.runs import roll_up, service
@@ -33,6 +34,7 @@ from windowed_base.contracts import SinkContext
 from windowed_base.messages.errors import BadArgument, RecordNotFound
 from windowed_base.rows.modes import overwrite
 from windowlog import WindowLog
+from windowlog.records import new_staged_name
 
 pytestmark = pytest.mark.usefixtures("no_fsync")
 
@@ -195,6 +197,30 @@ def test_the_deletes_of_a_join_are_spread_and_done_when_the_run_ends(job, monkey
     assert last_s == 170 or counts[300] == [0, 1]
     assert count_leftovers() == [0, 1]
     assert job.out.rows() == job.rows()
+
+
+def test_a_start_without_work_deletes_the_manifests_that_a_kill_has_left(job):
+    job.arrive_until(110)
+    manifests = Path(f"{job.out.path}.staging/_windowed/manifests")
+    with patch.object(Manifests, "_delete_before"):
+        job.drain()
+    assert len(list(manifests.glob("0*"))) > 1
+    job.drain()
+    assert len(list(manifests.glob("0*"))) == 1
+
+
+def test_a_start_spares_what_another_driver_has_staged_for_the_next_window(job):
+    job.arrive_until(100)
+    job.drain()
+    # After this, the numbers of the manifests differ from those of their windows.
+    job.pipeline().start_over(apply=True)
+    [last] = job.pipeline().run(None, progress=False).window_ids
+    staged = Path(f"{job.out.path}.staging/_windowed/staged")
+    outdated, upcoming = (staged / new_staged_name(number, "other") for number in (last, last + 1))
+    outdated.mkdir()
+    upcoming.mkdir()
+    job.drain()
+    assert list(staged.iterdir()) == [upcoming]
 
 
 def test_a_service_that_never_pauses_keeps_up_with_its_leftovers(job, monkeypatch):

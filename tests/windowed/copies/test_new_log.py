@@ -148,6 +148,15 @@ def test_a_second_copy_that_cannot_be_written_stops_a_start_over_before_it_fence
     assert [fence_purpose(entry) for entry in ledgers(world)] == [None, None]
 
 
+def test_a_full_load_gets_past_a_damaged_header():
+    world = World(Whole).add("one").run("overwrite")
+    headers = world.log.within("headers")
+    [name] = headers.list()
+    headers.delete(name)
+    headers.create(name, b"damaged")
+    world.add("two").run("overwrite").has("two")
+
+
 def test_a_full_load_that_has_never_had_a_target_does_not_bind_the_job():
     class Missing(Table):
         def target(self):

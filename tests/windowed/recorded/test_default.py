@@ -183,6 +183,28 @@ def test_a_state_with_another_key_is_rebuilt_by_the_present_transform(tmp_path):
     assert job(["n", "day"], "").read_state(None).to_pylist() == [{"n": 1, "day": "monday"}]
 
 
+def test_a_state_that_its_recording_does_not_fit_is_saved_after_each_window(tmp_path):
+    seen = []
+
+    def put(rows, state, window):
+        seen.append(window.id)
+        if seen == [1, 2, 1, 2]:
+            raise Crash
+        return tickets(rows), state.change(put=rows.append_column("day", [["mon"] * len(rows)]))
+
+    def job(*key):
+        state = FileState(tmp_path / "state", schema="n bigint, day string", key=list(key))
+        return shop(tmp_path, put, "a", state=state, keep=9)
+
+    for number in (1, 2):
+        arrive(tmp_path, number)
+        job("n").run(None)
+    with pytest.raises(Crash):
+        job("n", "day").run(None)
+    job("n", "day").run(None)
+    assert seen[4:] == [2]
+
+
 @pytest.mark.parametrize(("deterministic", "computed"), [(None, [2]), (True, [1, 2])])
 def test_a_state_is_saved_at_once_after_an_unrecorded_window(tmp_path, deterministic, computed):
     seen = []

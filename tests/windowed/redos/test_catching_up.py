@@ -3,6 +3,7 @@
 import json
 import shutil
 import threading
+from contextlib import closing
 from functools import partial
 from uuid import uuid4
 
@@ -19,6 +20,7 @@ from windowed.errors import CatchUpMayDiffer, LedgerLost, PlansPurged, RedoLost
 from windowed.model.run_errors import RedoRefused
 from windowed.redos.archive import FACTS, stamp_rows
 from windowed_base.messages.errors import SourceChanged
+from windowlog import WindowLog
 
 LATER = [*FILES[1:], "wed,cy,200"]
 ALL_DAYS = {"mon": 2, "tue": 3, "wed": 1}
@@ -346,6 +348,17 @@ def test_the_other_sinks_are_untouched(job, age):
     job.load(right, **arguments())
     assert job.days() == ALL_DAYS
     assert sorted((job.folder / "export").rglob("*")) == files
+
+
+def test_the_log_knows_the_first_window_of_todays_code(job):
+    first_windows = []
+    for transform in (wrong, wrong, right, right):
+        job.load(transform, FILES[0])
+        with closing(WindowLog(job.folder / "log")) as log:
+            log.open("views", "reader")
+            _, history = log.memory("job-history").newest()
+        first_windows.append(json.loads(history)["same_code_since"])
+    assert first_windows == [1, 1, 3, 3]
 
 
 def test_a_change_for_the_restored_sink_alone_is_no_obstacle(job):

@@ -97,6 +97,11 @@ def test_an_unrelated_column_is_copied_once_that_is_accepted(copy, kind):
     assert "open" in stored()
 
 
+def test_a_column_that_a_pattern_excluded_in_the_run_before_is_missed(copy):
+    copy(deliver("cursor", 1, ["iban"], excluded="iban*"))
+    assert "[WL37]" in copy(deliver("cursor", 2, ["account"], excluded="iban*"), 1)
+
+
 def test_a_first_window_with_both_names_stops_too(copy):
     deliver("csv", 1, ["iban"])
     assert "File 2.csv lacks the excluded column iban" in copy(deliver("csv", 2, ["iban2"]), 1)
