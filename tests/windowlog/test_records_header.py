@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 import uuid
+from unittest import mock
 
 import pytest
 
 from windowed.testing.faults import ForgetfulStorage
 from windowed_base.messages.errors import NewerFormat, RecordExists, RecordNotFound, RecordTorn
 from windowed_base.model import codec
-from windowlog.records import Marks, create_exclusively, create_once, new_header, read_header
+from windowlog.records import (
+    Marks,
+    create_exclusively,
+    create_once,
+    new_header,
+    read_header,
+    record_name,
+    stored_header,
+)
 from windowlog.storage.memory import MemoryStorage
 
 
@@ -160,3 +169,11 @@ def test_a_mark_says_when_it_was_made() -> None:
     name = "000000000004.json"
     body = codec.decode(storage.read(name), kind="mark", record_id=4, name=name)
     assert list(body) == ["at"]
+
+
+def test_a_header_is_made_durable_before_it_is_read() -> None:
+    """Another driver may have created it after the listing was synced."""
+    headers = mock.Mock()
+    _, headers.read.return_value = new_header("counts", "run-a", 1, {})
+    stored_header(headers, 1, "the log")
+    assert headers.mock_calls == [mock.call.sync(record_name(1)), mock.call.read(record_name(1))]

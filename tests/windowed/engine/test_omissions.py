@@ -1,12 +1,14 @@
 """An input that has left something out fails the run, after the rest is committed."""
 
 import time
+from concurrent.futures import Future
 
+import pyarrow
 import pytest
 
 from tests.connectors.table.gear import ask
-from windowed import JdbcSink, Pipeline, forever, overwrite, upsert, windows
-from windowed.testing import RowsInput
+from windowed import JdbcSink, Listener, Pipeline, forever, overwrite, upsert, windows
+from windowed.testing import ListSink, RowsInput
 from windowed_base.messages.errors import KitError
 from windowlog.contracts import Omission, ReportsOmissions
 
@@ -61,6 +63,33 @@ def test_each_run_commits_the_rest_and_fails_until_the_cause_is_gone(tmp_path):
     source.is_cut = False
     job.run()
     assert job.pipeline.check(None).ok
+
+
+def test_each_incomplete_input_is_named(tmp_path, capsys):
+    pipeline = Pipeline(
+        "orders",
+        inputs={"new": Files(1), "old": Files(2)},
+        transform=lambda new, old: pyarrow.concat_tables([new, old]),
+        sinks={"shop": ListSink()},
+        log=tmp_path / "log",
+    )
+    with pytest.raises(CutOff):
+        pipeline.run(None, progress=False)
+    assert capsys.readouterr().err.count("File b.gz is cut off.") == 1
+
+
+def test_a_run_that_was_stopped_does_not_fail_for_what_it_has_left_out(tmp_path):
+    job = Job(tmp_path, Files(1, 2))
+    started = Future()
+
+    class StopsAtCommit(Listener):
+        def committed(self, window):
+            started.result().stop()
+
+    run = job.pipeline.start(None, listeners=[StopsAtCommit()])
+    started.set_result(run)
+    run.wait()
+    assert job.ids() == [1]
 
 
 def test_a_run_of_some_windows_and_an_own_loop_fail_at_their_end(tmp_path):

@@ -76,6 +76,15 @@ def test_an_input_continues_at_its_last_adoption_and_the_others_at_their_plans()
     assert replace(facts, adoptions=adoptions).positions() == {"input0": 0, "input1": 40}
 
 
+@pytest.mark.parametrize("held", [3, 4, 5])
+@pytest.mark.parametrize("former_held", [3, 4, 6])
+def test_a_sink_is_superseded_if_another_went_on_and_its_next_plan_is_purged(held, former_held):
+    facts = facts_of(ALog(5, 6), [ASink(held)], [AnInput()])
+    target = replace(facts.sinks[0].target, other_sinks=("old",), other_windows=(former_held,))
+    is_superseded = facts.is_superseded(replace(facts.sinks[0], target=target))
+    assert is_superseded == ((held, former_held) in [(3, 4), (3, 6)])
+
+
 def test_a_sink_without_a_ledger_row_is_neither_superseded_nor_renamed() -> None:
     facts = facts_of(ALog(5, 6), [ASink(heir=True)], [AnInput()])
     assert not facts.is_superseded(facts.sinks[0])

@@ -7,6 +7,7 @@ from windowed import BadArgument, Bounds, Input, InputIdentity, Part, Pipeline, 
 from windowed.testing import InputContract, ListSink
 from windowed_base.contracts import InputContext
 from windowed_base.model.findings import Findings
+from windowed_base.model.values import Lag
 from windowlog.log import WindowLog
 
 SCHEMA = pyarrow.schema([("n", pyarrow.int64())])
@@ -101,6 +102,21 @@ def test_a_check_reads_no_records_if_that_would_count_as_a_delivery(flag):
     may_plan = source.preflight(findings, None, Bounds(None))
     levels = [finding.level for finding in findings]
     assert (may_plan, levels) == ((False, ["unchecked"]) if flag else (True, []))
+
+
+@pytest.mark.parametrize(
+    ("lag", "leaves_backlog"),
+    [
+        (None, False),
+        (Lag(records=0, bytes=0), False),
+        (Lag(records=1), True),
+        (Lag(bytes=1), True),
+        (Lag(records=1, held_back="A file is still growing."), False),
+    ],
+)
+def test_a_plan_leaves_a_backlog_if_unread_data_only_waits_for_its_turn(lag, leaves_backlog):
+    source = type("Own", (Input,), {"lag_behind": lambda *_: lag})()
+    assert source.leaves_backlog(Plan((), 7), Bounds(None)) is leaves_backlog
 
 
 def test_a_context_without_a_recorder_does_not_pretend_to_keep_rows():

@@ -95,6 +95,21 @@ def test_a_plan_comes_back_from_its_json(plan: Plan) -> None:
     )
 
 
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_a_stored_plan_knows_whether_a_limit_has_ended_it(is_cut: bool) -> None:
+    body = plan_to_json(Plan((), 7, is_cut=is_cut))
+    assert plan_from_json(_stored(body)).is_cut is is_cut
+
+
+@pytest.mark.parametrize("parts", [(), (Part("a", {}),)])
+@pytest.mark.parametrize("expire_at", [None, "2027-01-01T00:00:00Z"])
+def test_a_window_is_eventful_if_it_has_data_or_due_keys(parts, expire_at) -> None:
+    wanted = replace(draft(5), plans={"lines": Plan(parts, 7)})
+    body = to_json(wanted, log_id="log", previous="", planned_at=NOON)
+    window = replace(from_json(_stored(body), digest=""), expire_at=expire_at)
+    assert window.is_eventful == bool(parts or expire_at)
+
+
 def test_a_plan_without_parts_is_empty() -> None:
     """Whatever its size says."""
     assert Plan((), 3, records=3).empty

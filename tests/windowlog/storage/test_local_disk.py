@@ -85,6 +85,13 @@ def test_folders_that_were_made_anew_are_made_durable_anew(quick_folder: Path) -
         assert _fsynced(fake, lambda: storage.create("2", b""))[-5:] == FIRST
 
 
+def test_a_rename_syncs_its_new_name_and_then_the_loss_of_its_old_one(quick_folder: Path) -> None:
+    with watched(quick_folder / "base") as fake:
+        storage = root(fake.base)
+        storage.create("1", b"")
+        assert _fsynced(fake, lambda: storage.rename("1", "2"))[-2:] == [FIRST[-1]] * 2
+
+
 def test_nothing_stays_open(quick_folder: Path) -> None:
     """After each verb, and after one that failed: a driver that runs for a year has few files."""
     with watched(quick_folder / "base") as fake:
