@@ -50,6 +50,8 @@ def alone[Sizes](
     name = script.parent.name if script.stem == "__main__" else script.stem
     how_long = "up to two minutes" if is_quick else "some minutes"
     print(f"{name}: measuring takes {how_long} …", file=sys.stderr, flush=True)
+    # The libraries in .venv come without bytecode, so each timed program would compile them anew.
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     SCRATCH.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch:
         folder = Path(scratch).absolute()
