@@ -149,6 +149,8 @@ class TableDrafts:
             for frame in self._names.keys() - missing:
                 draft = self._names[frame]
                 self._copy_definition(connection, self._real[frame].name, draft)
+                if self._real[frame].mode.key:
+                    self._copy_partition_checks(connection, self._real[frame].name, draft)
                 self._drafted.add(frame)
                 if self._where:
                     obstacles.check_where(connection, self._where, self._real[frame].name, draft)
@@ -182,6 +184,13 @@ class TableDrafts:
                 execute(
                     connection, f"CREATE UNIQUE INDEX {draft.name}_{number} ON {quoted} ({columns})"
                 )
+
+    def _copy_partition_checks(
+        self, connection: Connection, table: TableName, draft: TableName
+    ) -> None:
+        """The draft has no partitions, and the table sees only the last row or sum of each key."""
+        for condition in self._run.database.checks.list_partition_checks(connection, table):
+            execute(connection, f"ALTER TABLE {draft.quoted(connection)} ADD CHECK ({condition})")
 
     def _add_mark(self, connection: Connection, draft: TableName) -> None:
         add_column = self._run.database.ddl.add_column

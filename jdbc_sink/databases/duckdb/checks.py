@@ -32,14 +32,14 @@ class DuckDbChecks(Checks):
             return [f"there is no schema {table.schema}, and a database has that name: use another"]
         return super().schema_findings(connection, table)
 
-    def find_bounded_columns(self, connection: Connection, table: TableName) -> list[str]:
+    def find_limited_by_type(self, connection: Connection, table: TableName) -> list[str]:
         """Look for unsigned types."""
         columns = self._catalog.columns(connection, table).values()
         return [column.name for column in columns if _UNSIGNED.search(column.type)]
 
     def checks_proposed_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for an unsigned column. A CHECK sees only the merged row here."""
-        return bool(self.find_bounded_columns(connection, table))
+        return bool(self.find_limited_by_type(connection, table))
 
     def inexact_keys(
         self, connection: Connection, table: TableName, columns: Sequence[str]

@@ -57,7 +57,7 @@ class MySqlChecks(Checks):
             for (flag,) in read_information_schema(connection, table, "is_updatable", "views")
         )
 
-    def find_bounded_columns(self, connection: Connection, table: TableName) -> list[str]:
+    def find_limited_by_type(self, connection: Connection, table: TableName) -> list[str]:
         """Look for unsigned types."""
         columns = self._catalog.columns(connection, table).values()
         return [column.name for column in columns if "UNSIGNED" in column.type]
@@ -67,7 +67,7 @@ class MySqlChecks(Checks):
         return (
             self._catalog.is_view(connection, table)
             or bool(self.list_checks(connection, table))
-            or bool(self.find_bounded_columns(connection, table))
+            or bool(self.find_limited_by_type(connection, table))
         )
 
     def find_dependents(self, connection: Connection, table: TableName) -> list[TableName]:

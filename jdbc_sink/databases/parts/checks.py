@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _QUOTED = re.compile(r'".+"|`.+`|\[.+\]')
 # The text of a CHECK in a CREATE TABLE. If its brackets go deeper, all the rest counts.
-_CHECK = re.compile(r"(?is)\bCHECK\s*(\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|.*)")
+_CHECK = re.compile(r"(?is)\bCHECK\b\s*(\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)|.*)")
 
 
 class RowSecurity(Enum):
@@ -86,9 +86,10 @@ class Checks:
         self, connection: Connection, table: TableName, columns: Sequence[str]
     ) -> list[str]:
         """Return those of the columns that a CHECK names, or that their type limits."""
-        checks = "\n".join(self.list_checks(connection, table))
-        bounded = set(map(fold, self.find_bounded_columns(connection, table)))
-        return [name for name in columns if fold(name) in bounded or _has_word(checks, name)]
+        checks = self.list_checks(connection, table) + self.list_partition_checks(connection, table)
+        text = "\n".join(checks)
+        by_type = set(map(fold, self.find_limited_by_type(connection, table)))
+        return [name for name in columns if fold(name) in by_type or _has_word(text, name)]
 
     def list_checks(self, connection: Connection, table: TableName) -> list[str]:
         """Return the condition of each CHECK."""
@@ -97,7 +98,11 @@ class Checks:
         constraints = sql.inspect(connection).get_check_constraints(table.name, table.schema)
         return [constraint["sqltext"] for constraint in constraints]
 
-    def find_bounded_columns(self, connection: Connection, table: TableName) -> list[str]:
+    def list_partition_checks(self, connection: Connection, table: TableName) -> list[str]:
+        """Return the CHECKs that only a partition has, as conditions on any row of the table."""
+        return []
+
+    def find_limited_by_type(self, connection: Connection, table: TableName) -> list[str]:
         """Return the columns whose type has a rule of its own, as an unsigned one or a domain."""
         return []
 

@@ -31,6 +31,15 @@ _HAS_CHECKS = table_query("""relkind = 'v' OR relchecks > 0
         WHERE p.relchecks > 0)
     OR EXISTS (SELECT FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
         WHERE attrelid = c.oid AND typtype = 'd')""")
+# A default partition without siblings has no bounds. The result for other rows is NULL, and passes.
+_PARTITION_CHECKS = sql.text("""
+SELECT format('CASE WHEN %s THEN %s END',
+    coalesce(pg_get_partition_constraintdef(relid), 'true'), pg_get_expr(conbin, conrelid))
+FROM pg_partition_tree(to_regclass(:table)) JOIN pg_constraint k ON conrelid = relid
+WHERE level > 0 AND contype = 'c' AND coninhcount = 0
+    AND pg_get_constraintdef(k.oid) NOT LIKE '% NOT ENFORCED'
+ORDER BY k.oid
+""")
 _DOMAIN_COLUMNS = sql.text("""
 SELECT attname FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
 WHERE attrelid = to_regclass(:table) AND typtype = 'd'
@@ -197,7 +206,11 @@ class PostgreSqlChecks(Checks):
         """Look for policies, and for rules and triggers on DELETE, also in partitions."""
         return bool(ask_about_table(connection, _MAY_KEEP_ROWS, table).scalar())
 
-    def find_bounded_columns(self, connection: Connection, table: TableName) -> list[str]:
+    def list_partition_checks(self, connection: Connection, table: TableName) -> list[str]:
+        """Limit each CHECK to the rows within the bounds of its partition."""
+        return list(ask_about_table(connection, _PARTITION_CHECKS, table).scalars())
+
+    def find_limited_by_type(self, connection: Connection, table: TableName) -> list[str]:
         """Look for domains."""
         return list(ask_about_table(connection, _DOMAIN_COLUMNS, table).scalars())
 

@@ -60,6 +60,9 @@ def test_both_ways_give_the_same_rows_and_rejects(any_job, table, first_transfor
 DAYS = "CREATE TABLE days (day VARCHAR(3) PRIMARY KEY, views {})"
 DOMAIN = "CREATE DOMAIN funds AS BIGINT CHECK (VALUE >= 0)"
 CENTS = "BIGINT, cents BIGINT GENERATED ALWAYS AS (views * 100) STORED CHECK (cents >= 0)"
+BY_LIST = DAYS.format("BIGINT") + " PARTITION BY LIST (day)"
+BY_HASH = DAYS.format("BIGINT") + " PARTITION BY HASH (day)"
+CHECKED_PART = "CREATE TABLE part PARTITION OF days (CHECK (views >= 0))"
 LIMITS = [
     ("duckdb", [DAYS.format("UINTEGER")]),
     ("mariadb", [DAYS.format("INT UNSIGNED")]),
@@ -68,22 +71,55 @@ LIMITS = [
     ("postgresql", [DAYS.format(CENTS)]),
     ("mariadb", [DAYS.format(CENTS)]),
     ("sqlite", [DAYS.format(CENTS)]),
+    ("postgresql", [BY_LIST, f"{CHECKED_PART} DEFAULT"]),
+    ("postgresql", [BY_HASH, f"{CHECKED_PART} FOR VALUES WITH (MODULUS 1, REMAINDER 0)"]),
 ]
 
 
-@pytest.mark.sample(len(LIMITS))
-@pytest.mark.parametrize(("database", "statements"), LIMITS)
-def test_each_kind_of_limit_rejects_an_overdraft(request, tmp_path, database, statements):
+def job_with_rejects(request, tmp_path, database, statements):
     url = f"{database}:///{tmp_path}/site.db"
     if database not in ("duckdb", "sqlite"):
         url = request.getfixturevalue(f"{database}_url")
     job = Job(tmp_path, url, {"dead_letters": "rejected"})
     for statement in statements:
         job.query(statement)
+    return job
+
+
+@pytest.mark.sample(len(LIMITS))
+@pytest.mark.parametrize(("database", "statements"), LIMITS)
+def test_each_kind_of_limit_rejects_an_overdraft(request, tmp_path, database, statements):
+    job = job_with_rejects(request, tmp_path, database, statements)
     job.load(add_nothing, "mon,ann,10", "mon,ann,-12", "mon,ann,5")
     one_by_one, joined = redo_both_ways(job, add_up)
     assert joined[0] == {"mon": 15}
     assert joined == one_by_one
+
+
+@pytest.mark.parametrize("database", ["postgresql"])
+def test_the_check_of_a_partition_leaves_other_partitions_alone(request, tmp_path, database):
+    others = "CREATE TABLE others PARTITION OF days DEFAULT"
+    statements = [BY_LIST, f"{CHECKED_PART} FOR VALUES IN ('mon')", others]
+    job = job_with_rejects(request, tmp_path, database, statements)
+    job.load(add_nothing, *(f"{day},ann,{n}" for day in ("mon", "tue") for n in (10, -12, 5)))
+    one_by_one, joined = redo_both_ways(job, add_up)
+    assert joined[0] == {"mon": 15, "tue": 3}
+    assert joined == one_by_one
+
+
+@pytest.mark.parametrize("database", ["sqlite", "mariadb"])
+def test_a_column_whose_name_begins_with_check_is_no_limit(request, tmp_path, database):
+    seen_sizes = []
+
+    def watched(views: pyarrow.Table):
+        seen_sizes.append(len(views))
+        return add_up(views)
+
+    table = "CREATE TABLE days (day VARCHAR(3) PRIMARY KEY, checkouts BIGINT, views BIGINT)"
+    job = job_with_rejects(request, tmp_path, database, [table])
+    job.load(add_up, *["mon,ann,1"] * 3)
+    job.command(watched, "redo --join --apply")
+    assert seen_sizes == [3]
 
 
 @pytest.mark.parametrize(
