@@ -224,6 +224,26 @@ def test_an_adoption_keeps_the_recorded_columns_unless_it_changes_the_mode(tmp_p
     assert list(sink.target_columns(None).types) == columns
 
 
+def test_an_adoption_publishes_no_window_that_another_sink_may_lack(bench):
+    bench.hold(words(ROW))
+    held = bench.sink.held()
+    bench.sink.adopt(held, replace(held, run_id="adopting"))
+    assert bench.published() == []
+
+
+def test_the_first_window_is_published_after_a_start_that_had_nothing_to_publish(bench):
+    bench.sink.committed(0)
+    bench.publish(words(ROW))
+    assert bench.published()
+
+
+def test_a_repeated_notice_with_nothing_to_publish_stores_nothing(bench):
+    bench.sink.committed(0)
+    stored = bench.staging()
+    bench.sink.committed(0)
+    assert bench.staging() == stored
+
+
 @pytest.mark.parametrize("begun_by_copy", [False, True])
 def test_a_copy_adds_columns_only_to_a_folder_that_a_copy_began(tmp_path, begun_by_copy):
     sink = FileSink(tmp_path / "out", format="json")

@@ -308,6 +308,20 @@ def test_a_job_starts_over_once_all_that_it_has_removed_is_back():
     world.run().has("one", "two", "three")
 
 
+def test_a_sink_knows_of_the_start_over_while_the_removed_data_is_sought():
+    job = replace(loaded(), kind=Restored).job()
+    sink = job.sinks["a"]
+    open_sink, contexts = sink.open, []
+
+    def open_and_note(context):
+        contexts.append(context)
+        open_sink(context)
+
+    sink.open = open_and_note
+    job.start_over()
+    assert [context.starts_over for context in contexts] == [True, True]
+
+
 @pytest.mark.parametrize("trouble", ["loss", "log", "ledger"])
 def test_no_row_is_deleted_unless_all_that_was_removed_is_known_to_be_back(trouble):
     world = replace(loaded(), kind=Restored)

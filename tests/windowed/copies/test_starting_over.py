@@ -12,6 +12,7 @@ import pytest
 from connectors import FileInput, TableInput
 from jdbc_sink import JdbcSink
 from tests.windowed.copies.worlds import (
+    Table,
     Whole,
     World,
     failed,
@@ -236,6 +237,14 @@ def test_a_full_load_needs_no_repair_wherever_it_is_killed(build):
     for world in crashes(build, lambda world, fuse: world.run("overwrite", fuse)):
         assert all(len(ListSink(store).rows) == 1 for store in world.stores.values())
         world.run("overwrite").has("new")
+
+
+def test_a_full_load_that_begins_a_new_log_asks_no_sink_to_clear_its_target():
+    class NeverCleared(Table):
+        def clearing(self, *, keeps_rows):
+            raise AssertionError("the overwrite replaces the rows in its own transaction")
+
+    replace(without_log(), table=NeverCleared).run("overwrite").has("new")
 
 
 def test_a_full_load_takes_over_an_append_but_not_the_reverse():

@@ -11,8 +11,8 @@ from windowed.engine import lifecycle
 from windowed.model.components import Components
 from windowed.testing.fakes import ListSink, RowsInput, StorageState
 from windowed_base.clients.folders import remember_folder
-from windowed_base.contracts import KnowsColumns, ReadsFrames
-from windowed_base.messages.caller import calling
+from windowed_base.contracts import KnowsColumns, PublishesLater, ReadsFrames
+from windowed_base.messages.caller import caller, calling
 from windowed_base.messages.errors import BadArgument, FolderAway
 from windowed_base.model.policy import WITH_TRANSFORM, WITHOUT_TRANSFORM
 from windowed_base.model.special_kinds import Special
@@ -92,6 +92,41 @@ def test_inputs_and_sinks_learn_whether_there_is_a_transform(is_copy):
     options = {"transform": None} if is_copy else {}
     pipeline(source, {"out": sink}, **options).run(None, progress=False)
     assert (source.context.is_copy, sink.context.is_copy) == (is_copy, is_copy)
+
+
+@pytest.mark.parametrize(
+    ("state", "has_timers"), [(None, False), ({}, False), ({"expire_at": "due"}, True)]
+)
+def test_an_input_learns_whether_the_state_has_timers(state, has_timers):
+    store = None if state is None else StorageState("id bigint, due timestamp", key="id", **state)
+    assert open_all(components_of(Source(), store=store)).has_timers is has_timers
+
+
+def test_only_a_sink_that_can_publish_later_learns_of_the_service():
+    class Later(Target, PublishesLater):
+        def publish_due(self, within_s):
+            pass
+
+    service = object()
+    sinks = {"later": Later(), "plain": Target()}
+    open_all(components_of(Source(), sinks, service=service))
+    assert (sinks["later"].context.service, sinks["plain"].context.service) == (service, None)
+
+
+@pytest.mark.parametrize(("redo", "may_refuse"), [(0, True), (1, False)])
+def test_only_a_redo_may_write_to_an_emptied_table_without_asking(redo, may_refuse):
+    sink = Target()
+    components = components_of(Source(), {"out": sink})
+    components.log.open("made", "run")
+    lifecycle.open_sinks(components, "run", None, redo=redo)
+    assert callable(sink.context.refuse_emptied) is may_refuse
+
+
+@pytest.mark.parametrize(("held", "event"), [({}, "1"), ({"a": 0}, "1"), ({"a": 5, "b": 4}, "5")])
+def test_an_accepted_event_is_the_first_window_that_some_sink_lacks(held, event):
+    with calling():
+        lifecycle.note_next_window(held)
+        assert caller().acceptance.event == event
 
 
 LACKS = Special.UNFIT | Special.FAR_YEAR | Special.NAN

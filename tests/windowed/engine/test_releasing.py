@@ -142,6 +142,18 @@ def test_a_redo_that_begins_beside_a_run_keeps_its_plans(capsys):
     assert kept_windows(made.log) == [2, 3, 4]
 
 
+def test_a_redo_that_ends_beside_a_run_no_longer_keeps_its_plans(capsys):
+    made = pipeline(rows(["a"], ["b"], ["c"], ["d"]), keep=9)
+    made.run(None, until=windows(3), progress=False)
+    begin_redo(made, 2)
+    made = pipeline(made.inputs["lines"], made.sinks, log=made.log)
+    with made.open(None) as run:
+        hold_next(run)
+        made.log.redos.end(1, "abandoned")
+    assert capsys.readouterr().err.count("is unfinished") == 1
+    assert kept_windows(made.log) == [4]
+
+
 # Recordings
 
 

@@ -12,10 +12,11 @@ from windowed.engine.add_ons import Starter
 from windowed.engine.loop import Loop, opened_loop
 from windowed.errors import DimensionNotChosen
 from windowed.model.components import Guard, close
+from windowed.state import Made
 from windowed.testing import Crash, ListSink, ManualClock, RowsInput, StorageState
 from windowed_base.contracts import RereadsData, Sink
 from windowed_base.contracts.base import required_methods
-from windowed_base.messages.errors import LedgerNotMoved, SourceChanged
+from windowed_base.messages.errors import KitError, LedgerNotMoved, SourceChanged
 from windowed_base.model.values import Part, Plan, Seek
 from windowed_base.model.wiring import SinkIdentity
 
@@ -142,6 +143,46 @@ def test_a_full_load_begins_anew_after_a_failed_replay_but_not_after_a_failed_ne
     assert (words(sink), source.read_count) == (["b"], 1)
     load("c")
     assert words(sink) == ["c"]
+
+
+def test_a_full_load_whose_first_window_has_lost_its_source_begins_anew():
+    source, sink = Export([[("a", 1)]], schema=SCHEMA), Overwritten()
+    made = pipeline(source, {"out": sink}, transform=None)
+    crash_after_planning(made)
+    source.windows.append([("b", 1)])
+    made.run(None, progress=False)
+    assert words(sink) == ["b"]
+
+
+@pytest.mark.parametrize("is_replay", [False, True])
+@pytest.mark.parametrize("is_source_lost", [False, True])
+def test_only_a_replay_that_has_lost_its_source_turns_to_the_archive(is_replay, is_source_lost):
+    """The archive holds the window, and the other sink has failed to commit it."""
+    lost = SourceChanged(
+        input="lines", part="all", window_id=1, expected="rows", found="none", remedy=""
+    )
+    error = lost if is_source_lost else KitError()
+    failing = HeardSink("out", [], [Crash(), Crash()])
+    made = pipeline(rows(["a"]), {"archive": ListSink(), "out": failing})
+    components = replace(made.parts, archives={"archive": "lines"})
+    asked = []
+
+    def catch_up(_loop, error):
+        asked.append(error)
+        return False
+
+    def fail_in_window(loop):
+        window = loop.next(loop.planner.bounds)
+        with pytest.raises(Crash):
+            loop.work(window, lambda: Made(dict.fromkeys(made.sinks, loop.read(window)["lines"])))
+
+    if is_replay:
+        with opened_loop(loop_of(components)) as loop:
+            fail_in_window(loop)
+    with opened_loop(loop_of(components, catch_up=catch_up)) as loop:
+        fail_in_window(loop)
+        assert not loop.open_anew(error)
+    assert asked == ([error] if is_replay and is_source_lost else [])
 
 
 def test_connectors_that_were_opened_again_hear_of_the_last_commit_again():

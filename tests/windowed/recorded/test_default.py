@@ -16,7 +16,7 @@ from tests.windowed.recorded.shop import DiesAfter, arrive, ask, build, never, t
 from tests.windowed.worlds import command
 from windowed import FileInput, JdbcSink, Pipeline, write_once
 from windowed.errors import DecisionRefused, KitError, RetryDiffers
-from windowed.testing import Crash, ListSink, RowsInput
+from windowed.testing import Crash, ListSink, RowsInput, StorageState
 from windowlog import WindowLog
 from windowlog.recordings import Recordings
 from windowlog.storage.memory import MemoryStorage
@@ -167,6 +167,27 @@ def test_a_state_is_rebuilt_without_the_transform_and_without_a_second_line(tmp_
     assert job.read_state(None)["n"].to_pylist() == [1]
     assert "replaying window 1" in caplog.text
     assert "committed window 1 in" not in caplog.text
+
+
+def test_a_recorded_state_is_not_saved_before_its_checkpoint_is_due(tmp_path):
+    saved_counts = []
+
+    def remember_and_look(rows, state):
+        saved_counts.append(len(store.checkpoints()))
+        return remember(rows, state)
+
+    store = StorageState("n bigint", key="n")
+    Pipeline(
+        "shop",
+        inputs={"rows": RowsInput([[(1,)], [(2,)]], schema="n bigint")},
+        transform=remember_and_look,
+        sinks={"a": ListSink()},
+        state=store,
+        log=tmp_path / "log",
+        checkpoint_every=9,
+        deterministic=False,
+    ).run(None)
+    assert saved_counts == [0, 0]
 
 
 def test_a_state_with_another_key_is_rebuilt_by_the_present_transform(tmp_path):

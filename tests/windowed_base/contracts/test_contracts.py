@@ -3,6 +3,7 @@
 import pytest
 
 from windowed_base.contracts import Input, Sink, Storage, bypassed_hold
+from windowed_base.contracts.sink import modes_of
 from windowlog import contracts
 
 
@@ -87,3 +88,11 @@ def test_a_mixin_that_overrides_nothing_hides_no_ability():
     other = type("Other", (Sink,), {"stage_batches": print})
     assert type("Mixed", (PartialSink, other), {}).stage_batches is print
     assert bypassed_hold(PartialSink()) is None
+
+
+@pytest.mark.parametrize(
+    ("tables", "expected"), [((), ["mode of None"]), (("a", "b"), ["mode of a", "mode of b"])]
+)
+def test_a_sink_has_a_mode_for_each_table_or_one_for_its_sole_target(tables, expected):
+    members = {"tables": tables, "mode_of_table": lambda _, table: f"mode of {table}"}
+    assert modes_of(type("Own", (Sink,), members)()) == expected
