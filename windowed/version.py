@@ -5,7 +5,7 @@ from contextlib import suppress
 from importlib import metadata
 
 # setup.cfg reads this line.
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 _PACKAGES = """
     pyspark pyspark-client databricks-connect pyarrow numpy pandas SQLAlchemy duckdb
