@@ -122,7 +122,7 @@ class ColumnChoice:
 
     def list_unmatched(self) -> list[str]:
         """Return the entries of `exclude_columns` that match no column of any table."""
-        tables = self._columns | self.seen
+        tables = self.seen | self._columns  # `seen` also has columns that were dropped since.
         return [
             entry
             for entry in self.excluded

@@ -13,7 +13,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from tests.connectors.table.gear import ask
+from tests.windowed.made import On
 from tests.windowed_copy.gear import Terminal, put
+from windowed import FileInput, JdbcSink, Pipeline, TableInput, windows
+from windowed.errors import ExcludedColumnGone
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowed.errors.NothingExcluded")
 
@@ -100,6 +103,24 @@ def test_an_unrelated_column_is_copied_once_that_is_accepted(copy, kind):
 def test_a_column_that_a_pattern_excluded_in_the_run_before_is_missed(copy):
     copy(deliver("cursor", 1, ["iban"], excluded="iban*"))
     assert "[WL37]" in copy(deliver("cursor", 2, ["account"], excluded="iban*"), 1)
+
+
+@pytest.mark.usefixtures("copy")
+@pytest.mark.parametrize("kind", ["csv", "json", "parquet", "cursor"])
+@pytest.mark.parametrize("later", [[["iban2"]], [[], ["iban2"]]], ids=["renamed", "gone first"])
+def test_a_later_window_of_the_same_run_stops_too(kind, later):
+    deliver(kind, 1, ["iban"])
+    if kind == "cursor":
+        source = TableInput(SOURCE, table="staff", cursor="id", exclude_columns=["iban"])
+    else:
+        source = FileInput("in", format=kind, exclude_columns=["iban"], quiet_s=0)
+    sinks = {"staff": JdbcSink(TARGET, table="staff")}
+    job = Pipeline("staff", inputs={"staff": source}, sinks=sinks, log="log")
+    deliveries = enumerate(later, 2)
+    renaming = On(committed=lambda: deliver(kind, *next(deliveries)))
+    with pytest.raises(ExcludedColumnGone):
+        job.run(None, until=windows(len(later) + 1), listeners=[renaming])
+    assert "SECRET" not in stored()
 
 
 def test_a_first_window_with_both_names_stops_too(copy):
