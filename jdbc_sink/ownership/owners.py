@@ -335,7 +335,8 @@ class Owners(Guard):
         if frame not in self._judged:
             return target.claim_added_rows()
         replacement, ruling = self._judged[frame]
-        ruling = replacement.judge_again(ruling, target)
+        deleted = self._tables.deleted.get(self._tables.target_of(frame).name)
+        ruling = replacement.judge_again(ruling, target, deleted)
         self._judged[frame] = replacement, ruling
         return replacement.next_claim(ruling, row_count)
 

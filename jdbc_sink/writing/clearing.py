@@ -71,10 +71,10 @@ class Clearing:
         self.refuse_hidden_rows()
         self._delete_where("")
 
-    def delete_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> None:
-        """Delete the stored rows of each group that these rows have."""
+    def delete_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> int | None:
+        """Delete the stored rows of these rows' groups, and return their number if it is known."""
         if not rows.num_rows:
-            return
+            return 0
         self.refuse_hidden_rows()
         connection, target = self.connection, self.target
         if isinstance(target.database, Generic):
@@ -83,13 +83,14 @@ class Clearing:
             other_group = table.delete_groups(connection, distinct(rows.select(by)))
             if other_group is not None:
                 raise self._would_delete(other_group)
-            return
+            return None
         with self._groups(rows, by) as source:
             terms = self._group_terms(source, by)
             deletion = group_deletion(terms)
             statement = target.database.statements.delete_sql(deletion)
-            Divider(connection, target, Work.CLEAR).delete(statement, in_groups_sql(terms))
+            count = Divider(connection, target, Work.CLEAR).delete(statement, in_groups_sql(terms))
             self._refuse_survivors(_matches(deletion))
+        return count
 
     @contextmanager
     def choosing_groups(self, rows: pyarrow.Table, by: Sequence[str]) -> Iterator[str]:

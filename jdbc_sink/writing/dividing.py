@@ -117,11 +117,15 @@ class Divider:
                     results.append(run(source))
         return results
 
-    def delete(self, statement: str, where: str) -> None:
-        """Run a DELETE. With a limit, smaller ones first delete its rows, which `where` selects."""
+    def delete(self, statement: str, where: str) -> int | None:
+        """Run a DELETE, and return the number of rows if the database tells it.
+
+        With a limit, smaller statements first delete its rows, which `where` selects.
+        """
         connection = self._connection
         most = self._most_rows
         row_count = _UNCOUNTED_ROWS
+        deleted = 0
         if most is not None:
             table = self._target.name.quoted(connection)
             query = f"SELECT count(*) FROM (SELECT 1 AS one FROM {table}{where} LIMIT {most}) few"
@@ -131,9 +135,11 @@ class Divider:
             while row_count == most:
                 with self.timing(most):
                     row_count = execute(connection, limited).rowcount
+                deleted += row_count
         # A limited DELETE misses a row that another transaction has just updated.
         with self.timing(row_count):
-            execute(connection, statement)
+            rest = execute(connection, statement).rowcount
+        return deleted + rest if rest >= 0 else None
 
     def _comparable_keys(self, keys: pyarrow.Table) -> pyarrow.Table:
         """Return values that are equal in Arrow exactly if the keys are equal in the table."""

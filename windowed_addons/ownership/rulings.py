@@ -294,12 +294,15 @@ class Replacement:
             claim, target.rivals(), earlier, is_confirmed=target.is_taken_over
         )
 
-    def judge_again(self, ruling: Ruling, now: Target) -> Ruling:
-        """Judge the target as it is found after the delete, when its rows cannot be counted."""
+    def judge_again(self, ruling: Ruling, now: Target, deleted: int | None) -> Ruling:
+        """Judge the target as it is found after the delete, when its rows cannot be counted.
+
+        With `by`, `deleted` is the number of rows that the groups had, if the database has told it.
+        """
         if _progress(now.rivals()) == _progress(self.target.rivals()):
             return ruling
         unknown = replace(now, count_rows=lambda: None)
-        return replace(self, target=unknown, count_groups=None).judge()
+        return replace(self, target=unknown, count_groups=lambda: deleted).judge()
 
 
 def _progress(writers: Sequence[Writer]) -> dict[str, str]:

@@ -2,6 +2,8 @@
 
 import re
 import shlex
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from pathlib import Path
 
 import pyarrow
@@ -9,6 +11,7 @@ import pytest
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink
+from jdbc_sink.ownership.owners import Owners
 from tests.connectors.table.gear import ask
 from tests.windowed_addons.mirrors.test_sweeps import on, place  # noqa: F401 (the fixture)
 from windowed import Pipeline, Protection, append, overwrite, upsert, write_once
@@ -64,6 +67,11 @@ def run(*arguments):
     job(*arguments).run(progress=False)
 
 
+def run_other_driver(*arguments):
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(run, *arguments).result()
+
+
 def ids(place):
     if isinstance(place, str):
         return sorted(number for (number,) in ask(place, "SELECT id FROM sales"))
@@ -101,6 +109,46 @@ def test_two_jobs_replace_their_own_days_but_not_each_others(place):
     with pytest.raises(WouldDelete):
         run(place, "north", BY_DAY, (5, 2))
     assert ids(place) == [3, 4]
+
+
+@pytest.mark.sample(8)
+@on("sqlite", "duckdb", "postgresql", "mariadb")
+@pytest.mark.parametrize("their_day", [1, 2])
+def test_a_row_that_arrives_after_the_count_stops_only_the_overwrite_of_its_day(
+    place, their_day, monkeypatch, capsys
+):
+    run(place, "south", BY_DAY, (1, 1))
+    hold = JdbcSink.hold
+
+    def pause_and_hold(sink, window):
+        monkeypatch.setattr(JdbcSink, "hold", hold)
+        run_other_driver(place, "north", append(), (2, their_day))
+        hold(sink, window)
+
+    monkeypatch.setattr(JdbcSink, "hold", pause_and_hold)
+    with pytest.raises(WouldDelete, match="1 row of") if their_day == 1 else nullcontext():
+        run(place, "south", BY_DAY, (3, 1))
+    assert ids(place) == ([1, 2] if their_day == 1 else [2, 3])
+    assert "Deleted" not in capsys.readouterr().err
+
+
+@on("postgresql")
+@pytest.mark.parametrize("ours", [ALL, BY_DAY], ids=["all", "by day"])
+def test_an_overwrite_spares_a_row_that_is_committed_just_before_its_delete(
+    place, ours, monkeypatch
+):
+    run(place, "south", ours, (1, 1))
+    recount = Owners.recount_new_tables
+
+    def recount_and_pause(owners, connection):
+        monkeypatch.setattr(Owners, "recount_new_tables", recount)
+        recount(owners, connection)
+        run_other_driver(place, "north", append(), (2, 1))
+
+    monkeypatch.setattr(Owners, "recount_new_tables", recount_and_pause)
+    with pytest.raises(WouldDelete, match="north"):
+        run(place, "south", ours, (3, 1))
+    assert ids(place) == [1, 2]
 
 
 def test_a_job_that_was_alone_spares_the_rows_that_another_adds_to_its_day(place):

@@ -122,5 +122,5 @@ def test_a_job_that_commits_between_the_count_and_the_delete_keeps_its_rows(
         return replace(Situation(replaces=replaces, rows=0).target(), others=others)
 
     replacement = Replacement(with_north_at(before), ARRIVING, lambda: 0)
-    ruling = replacement.judge_again(replacement.judge(), with_north_at(after))
+    ruling = replacement.judge_again(replacement.judge(), with_north_at(after), None)
     assert ruling.verdict.name == (manual.GO if before == after else manual.STOP)
